@@ -81,7 +81,7 @@ pub(super) struct Peer {
     /// It was primary when its connection ended, and nothing has shown since that it did not go on
     /// alone.
     pub(super) lost_as_primary: bool,
-    /// The two had a split brain, or may have. They have not agreed since, and the control plane has not said
+    /// The two had a split brain. They have not agreed since, and the control plane has not said
     /// that the data here counts.
     pub(super) parted: bool,
     /// It had every acknowledged write when this replica crashed, and has missed none since.

@@ -102,13 +102,6 @@ impl<D: Clone> Engine<D> {
             // A primary has met each peer or left it behind. A secondary may have done neither.
             peer.known = resume.primary && !engine.head.behind(at);
         }
-        if engine.config.recorded && engine.near().count() > 1 {
-            // A split brain is not stored. A peer that was left behind may have gone on too, and a
-            // third replica must not be filled with the wrong side.
-            for at in engine.near().map(usize::from) {
-                engine.peers[at].parted = engine.head.bitmap[at] != NEVER;
-            }
-        }
         if !engine.head.clean {
             engine.recover(&stored.hot, stored.suspects);
         }
