@@ -74,7 +74,7 @@ pub struct Trail {
     pub unbroken: bool,
     /// The receiver was primary when the sender lost it, so it may have gone on alone. Or the
     /// sender is one side of a split brain. Either way, its data may not be the one that counts.
-    pub lost_as_primary: bool,
+    pub in_doubt: bool,
     /// The sender is far: it has stored that it is outdated, and stays so on this connection.
     pub far: bool,
 }
@@ -116,8 +116,8 @@ impl Hello {
 
     /// Returns whether this replica is known to have every write that the receiver acknowledged.
     fn is_surely_newest(&self) -> bool {
-        let lost = self.trail.as_ref().is_some_and(|trail| trail.lost_as_primary);
-        self.primary || (self.disk == Disk::UpToDate && !lost)
+        let in_doubt = self.trail.as_ref().is_some_and(|trail| trail.in_doubt);
+        self.primary || (self.disk == Disk::UpToDate && !in_doubt)
     }
 
     /// Returns whether it is unknown if the current generation took effect. The state of the peer
@@ -598,7 +598,7 @@ mod tests {
                 copy: 0,
                 offer: 0,
                 unbroken: false,
-                lost_as_primary: false,
+                in_doubt: false,
                 far: false,
             }),
             ..hello

@@ -40,6 +40,7 @@
 //! | 384 | previous generation, while not all have stored the current one u64, 0 = none |
 //! | 392 | generation of which an inconsistent replica has parts u64, 0 = none |
 //! | 400 | mask of the peers that the in-sync record has left behind u8 |
+//! | 401 | mask of the peers with which there is a split brain u8 |
 //! | 408 | identity of the data disk u64, 0 = not given yet |
 //! | 416 | last checkpoint u64 |
 //! | 424 | last confirmed checkpoint u64 |
@@ -169,6 +170,9 @@ pub struct Super {
     /// as [`Self::behind`]: a peer that is being resynced lacks something, and the record may name
     /// it.
     pub left: u8,
+    /// Mask of the peers with which this replica has had a split brain. They have not agreed since,
+    /// and the control plane has not said that the data here counts. Earlier builds store 0.
+    pub split: u8,
     /// The bitmap pages in the file have checksums.
     pub summed: bool,
     /// The data disk failed, and its data must not be used. Only earlier builds store this.
@@ -274,6 +278,7 @@ impl Super {
         put64(&mut bytes, 384, self.base.0);
         put64(&mut bytes, 392, self.goal.0);
         bytes[400] = self.left;
+        bytes[401] = self.split;
         put64(&mut bytes, 408, self.disk);
         let Progress { checkpoint, confirmed, filled, floors, ends } = &self.progress;
         let unfilled = if *filled < self.size { *filled } else { 0 };
@@ -343,6 +348,7 @@ impl Super {
             base: generation(384),
             goal: generation(392),
             left: bytes[400],
+            split: bytes[401],
             summed: flags & 16 != 0,
             lost: flags & 32 != 0,
             disk: get64(bytes, 408),
@@ -607,6 +613,7 @@ pub fn format(config: &crate::Config, disk: u64) -> Vec<Piece> {
         base: NEVER,
         goal: NEVER,
         left: 0,
+        split: 0,
         summed: true,
         lost: false,
         disk,
@@ -905,7 +912,7 @@ mod tests {
             history in proptest::collection::vec(1u64.., 0..=32)) {
             let full = gens.iter().map(|g| g % 2 == 0).collect();
             let head = Super { seq, size: 8192, day0: Generation(1), current: Generation(current), epoch, index: ReplicaId(0), consistent: flags[0], up_to_date: flags[1], primary: flags[2],
-                clean: flags[3], sync_from: ReplicaId(3), bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, summed: flags[0], lost: flags[1], disk: epoch,
+                clean: flags[3], sync_from: ReplicaId(3), bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, split: 6, summed: flags[0], lost: flags[1], disk: epoch,
                 checkpoints: flags[2], copies: [current; 8], lost_blocks: (0..seq * 16).zip([Loss::Marked, Loss::Damaged { is: 1, expected: 2 }].into_iter().cycle()).collect(),
                 progress: Progress { checkpoint: epoch, confirmed: seq, filled: 4096 << (seq % 2), floors: [epoch; 8], ends: vec![(Generation(3), epoch); MOST_ENDS] } };
             prop_assert_eq!(Super::decode(&head.encode()), Ok(head));

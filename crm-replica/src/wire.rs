@@ -656,8 +656,8 @@ fn trail(input: &mut Input<'_>) -> Result<Trail, Bad> {
         floors: input.list(MOST_REPLICAS, Input::u64)?.try_into().map_err(|_| Bad::Body)?,
         ends: input.list(MOST_ENDS, |i| Ok((i.generation()?, i.u64()?)))?,
     };
-    let [unbroken, lost_as_primary, far] = [1, 2, 4].map(|bit| flags & bit != 0);
-    Ok(Trail { progress, copy, offer, unbroken, lost_as_primary, far })
+    let [unbroken, in_doubt, far] = [1, 2, 4].map(|bit| flags & bit != 0);
+    Ok(Trail { progress, copy, offer, unbroken, in_doubt, far })
 }
 
 fn checked(input: &mut Input<'_>) -> Result<Checked, Bad> {
@@ -700,10 +700,10 @@ impl Output {
             self.count(list.len());
             list.iter().for_each(|g| self.u64(g.0));
         }
-        let Some(Trail { progress, copy, offer, unbroken, lost_as_primary, far }) = &h.trail else {
+        let Some(Trail { progress, copy, offer, unbroken, in_doubt, far }) = &h.trail else {
             return self.0;
         };
-        self.0.push(u8::from(*unbroken) | u8::from(*lost_as_primary) << 1 | u8::from(*far) << 2);
+        self.0.push(u8::from(*unbroken) | u8::from(*in_doubt) << 1 | u8::from(*far) << 2);
         for value in [*copy, *offer, progress.checkpoint, progress.confirmed, progress.filled] {
             self.u64(value);
         }

@@ -25,7 +25,7 @@ impl<D: Clone> Engine<D> {
             copy: self.head.copies[at],
             offer: self.fresh_number(),
             unbroken: self.peers[at].known,
-            lost_as_primary: self.peers[at].lost_as_primary || self.peers.iter().any(|p| p.parted),
+            in_doubt: self.peers[at].lost_as_primary || self.head.split != 0,
             far: self.is_far(),
         };
         Hello { trail: self.peers[at].features.checkpoints.then_some(trail), ..self.hello(peer) }
@@ -109,9 +109,10 @@ impl<D: Clone> Engine<D> {
         p.theirs = Some(theirs.clone());
         if let Verdict::Refuse(why) = verdict {
             self.hang_up(peer);
-            let p = &mut self.peers[usize::from(peer)];
-            p.why = Some(why);
-            p.parted |= self.config.recorded && !why.passes() && why != Why::Definition;
+            self.peers[usize::from(peer)].why = Some(why);
+            if self.config.recorded && !why.passes() && why != Why::Definition {
+                self.note_split(peer, true);
+            }
             return;
         }
         self.mark_differences(verdict, &mine, theirs);
@@ -122,6 +123,15 @@ impl<D: Clone> Engine<D> {
             }
         }
         self.send(peer, Msg::Bits { runs: Vec::new(), last: true });
+    }
+
+    /// Stores whether there is a split brain with a peer. After a restart the peer may be away, and
+    /// nothing else would keep the wrong side from filling an empty replica.
+    pub(super) fn note_split(&mut self, peer: ReplicaId, is_split: bool) {
+        if peer.is_in(self.head.split) != is_split {
+            self.head.split ^= 1 << peer.0;
+            self.store_head(After::Nothing);
+        }
     }
 
     /// Stores what the state of a peer shows about this replica. Returns whether the two can be
@@ -375,11 +385,14 @@ impl<D: Clone> Engine<D> {
         }
         (p.stage, p.known) = (Stage::Established, true);
         let far = p.far.is_some();
-        p.lost_as_primary &= p.verdict == Some(Verdict::Wait);
-        p.parted &= p.verdict == Some(Verdict::Wait);
+        let waits = p.verdict == Some(Verdict::Wait);
+        p.lost_as_primary &= waits;
         if p.sync == Sync::Starting {
             p.disk = Some(Disk::Inconsistent);
             self.source_now(peer);
+        }
+        if !waits {
+            self.note_split(peer, false);
         }
         if far && self.is_primary() {
             // It cannot be promoted, whatever the in-sync record says.

@@ -291,13 +291,15 @@ impl<D: Clone> Engine<D> {
         sees_primary: Option<ReplicaId>,
         current: Generation,
     ) {
+        if current == self.head.current && disk > Disk::Inconsistent {
+            self.note_split(peer, false);
+        }
         let p: &mut Peer = &mut self.peers[usize::from(peer)];
         let news = primary && !p.primary;
         p.primary = primary;
         p.disk = Some(disk);
         p.sees_primary = sees_primary;
         p.generation = current;
-        p.parted &= current != self.head.current || disk <= Disk::Inconsistent;
         let calm = p.sync == Sync::None && p.bits.count() == 0;
         let served = matches!(p.sync, Sync::Target { .. });
         if primary && self.is_primary() {

@@ -81,9 +81,6 @@ pub(super) struct Peer {
     /// It was primary when its connection ended, and nothing has shown since that it did not go on
     /// alone.
     pub(super) lost_as_primary: bool,
-    /// The two had a split brain. They have not agreed since, and the control plane has not said
-    /// that the data here counts.
-    pub(super) parted: bool,
     /// It had every acknowledged write when this replica crashed, and has missed none since.
     pub(super) current: bool,
     /// Number of the last flush that it has acknowledged.
@@ -144,7 +141,6 @@ impl Peer {
             size: 0,
             known: false,
             lost_as_primary: false,
-            parted: false,
             generation: Generation::NONE,
             current: false,
             flushed: RoundId(0),

@@ -140,11 +140,11 @@ impl<D: Clone> Engine<D> {
                 self.others().for_each(|p| self.hang_up(p));
             }
             for p in self.others() {
+                self.note_split(p, false);
                 let peer = &mut self.peers[usize::from(p)];
                 let sent = peer.mine.as_ref().and_then(|mine| mine.trail.as_ref());
-                let waits = sent.is_some_and(|trail| trail.lost_as_primary)
+                let waits = sent.is_some_and(|trail| trail.in_doubt)
                     && (peer.verdict == Some(Verdict::Wait) || peer.stage == Stage::Hello);
-                peer.parted = false;
                 if std::mem::take(&mut peer.lost_as_primary) || waits {
                     self.hang_up(p);
                 }
@@ -170,7 +170,8 @@ impl<D: Clone> Engine<D> {
             self.config.far &= !(1 << self.config.index.0);
             self.set_far(false);
             self.head.history.clear();
-            self.peers.iter_mut().for_each(|p| (p.lost_as_primary, p.parted) = (false, false));
+            self.peers.iter_mut().for_each(|p| p.lost_as_primary = false);
+            self.head.split = 0;
             self.head.current = Generation(self.fresh_number());
             self.head.consistent = true;
             self.head.copies.fill(0);

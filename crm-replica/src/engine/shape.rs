@@ -84,7 +84,7 @@ impl<D: Clone> Engine<D> {
             peer.bits.clear(0, u64::MAX);
             peer.bits.set(0, if used { u64::MAX } else { 0 });
             (peer.why, peer.current, peer.resends) = (None, false, false);
-            peer.parted &= used;
+            self.head.split &= !(u8::from(!used) << p.0);
             self.head.bitmap[at] = NEVER;
             self.head.full[at] = used;
             self.head.left |= 1 << p.0;

@@ -45,7 +45,7 @@ fn any_hello() -> impl Strategy<Value = Box<Hello>> {
                         copy: n[2],
                         offer: n[3],
                         unbroken: f[1],
-                        lost_as_primary: f[2],
+                        in_doubt: f[2],
                         far: n[0] % 2 == 0,
                     }
                 }),

@@ -440,6 +440,35 @@ fn in_a_split_brain_a_secondary_fills_an_empty_replica_only_when_told() {
 }
 
 #[test]
+fn a_restart_does_not_make_a_side_of_a_split_brain_fill_an_empty_replica() {
+    let (mut stage, ..) = one_against_the_rest(3);
+    [0, 2].into_iter().for_each(|at| stage.kill(at));
+    stage.renew(1, 2);
+    stage.kill(1);
+    stage.blank(2);
+    (1..3).for_each(|at| stage.start(at));
+    stage.mend();
+    assert_eq!([1, 2].map(|at| stage.engine(at).disk()), [Disk::UpToDate, Disk::Inconsistent]);
+    stage.begin_data(1);
+    stage.mend();
+    assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
+}
+
+#[test]
+fn a_split_brain_that_has_ended_does_not_come_back_with_a_restart() {
+    let (mut stage, ..) = one_against_the_rest(3);
+    stage.kill(0);
+    stage.begin_data(1);
+    stage.kill(2);
+    stage.renew(1, 2);
+    stage.kill(1);
+    stage.blank(2);
+    (1..3).for_each(|at| stage.start(at));
+    stage.mend();
+    assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
+}
+
+#[test]
 fn a_split_brain_ends_with_the_removal_of_the_other_side() {
     let (mut stage, _, kept) = one_against_the_rest(3);
     stage.kill(0);
