@@ -112,6 +112,7 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Trust { volume } => reply(daemon.trust(&volume)),
         Request::Recorded { volume } => reply(daemon.recorded(&volume)),
         Request::Exclude { volume } => reply(daemon.exclude(&volume)),
+        Request::Doubt { volume, peers } => reply(daemon.doubt(&volume, &peers)),
         Request::DiscardMyData { volume } => reply(daemon.discard(&volume)),
         Request::Migrate { volume } => reply(daemon.migrate(&volume)),
         Request::Hold { volume, key } => {

@@ -814,6 +814,12 @@ impl Daemon {
         Ok(())
     }
 
+    pub(crate) fn doubt(&self, name: &str, peers: &[String]) -> Result<(), Refused> {
+        let (_, volume) = self.live(name)?;
+        volume.doubt(peers);
+        Ok(())
+    }
+
     pub(crate) fn discard(&self, name: &str) -> Result<(), Refused> {
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);

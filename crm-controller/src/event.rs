@@ -237,6 +237,13 @@ pub enum Effect {
         /// Volume.
         volume: String,
     },
+    /// Tell the data plane that the replica here may have writes of its own, which do not count.
+    DoubtVolume {
+        /// Volume.
+        volume: String,
+        /// The replicas in the in-sync record.
+        peers: BTreeSet<String>,
+    },
     /// Tell the data plane that the log has recorded that the disk of a volume failed here.
     VolumeRecorded {
         /// Volume.

@@ -105,6 +105,8 @@ pub(crate) struct Volumes {
     proposed_disks: BTreeMap<String, Disk>,
     /// Volumes for which the data plane was ordered to start with the data on the disk here.
     begun: BTreeSet<String>,
+    /// Volumes for which the data plane was told that the data here does not count.
+    doubted: BTreeSet<String>,
     /// Volumes whose primary here has no disk and may continue with the disks of its peers.
     remote: BTreeSet<String>,
     /// Volumes for which the data plane was ordered to fail all requests.
@@ -144,6 +146,7 @@ impl Volumes {
         self.leases.retain(|name| now.cib.volume(name).is_some_and(|v| v.options.has_leases()));
         self.back.retain(|name, _| is_kept(name));
         self.begun.retain(|name| is_kept(name));
+        self.doubted.retain(|name| is_kept(name));
         self.checkpoints.forget_deleted(before, now);
     }
 
@@ -185,6 +188,7 @@ impl Volumes {
         self.replicas.seen(seen);
         self.checkpoints.seen(seen);
         self.begun.remove(volume);
+        self.doubted.remove(volume);
         self.remote.remove(volume);
         if seen.up {
             self.taken_down.remove(volume);
@@ -316,6 +320,7 @@ impl Volumes {
     pub(crate) fn settle(&mut self, cluster: &mut Cluster, out: &mut Outbox) {
         self.settle_disks(cluster, out);
         self.exclude(&cluster.me, out);
+        self.doubt(&cluster.me, out);
         self.recover_excluded(cluster, out);
         self.score_undecided(cluster, out);
         self.drop_peers(cluster, out);
@@ -433,6 +438,27 @@ impl Volumes {
         for volume in left {
             if self.excluded.insert(volume.clone()) {
                 out.push(Effect::ExcludeVolume { volume });
+            }
+        }
+    }
+
+    /// Keeps the secondaries here that may have writes of their own from filling an empty replica.
+    /// The data plane finds a split brain by itself only when it meets the other side.
+    fn doubt(&mut self, me: &LocalNode, out: &mut Outbox) {
+        let own_writes = &me.state().own_writes;
+        if me.is_catching_up() || own_writes.iter().all(|own| own.node != *me.name()) {
+            return;
+        }
+        for (volume, disk) in self.replicas.disks() {
+            let mut replicas = me.volume(&volume).into_iter().flat_map(Volume::near);
+            if replicas.any(|own| own.node == *me.name() && own_writes.contains(own))
+                && !disk.empty
+                && !self.replicas.is_primary(&volume)
+                && self.is_left_behind(me, &volume)
+                && self.doubted.insert(volume.clone())
+            {
+                let peers = self.records.get(me, &volume).in_sync;
+                out.push(Effect::DoubtVolume { volume, peers });
             }
         }
     }

@@ -99,6 +99,14 @@ pub enum Request {
         /// Name.
         volume: String,
     },
+    /// Control plane: this replica may have writes of its own, and the committed record lists these
+    /// peers instead. It fills no empty replica until it has agreed with them.
+    Doubt {
+        /// Name.
+        volume: String,
+        /// The replicas in the record.
+        peers: Vec<String>,
+    },
     /// Control plane: these are the members of the cluster now. Connections to other nodes end.
     Members(Members),
     /// Control plane: the heartbeats of these nodes, and of no others, have stopped. A connection

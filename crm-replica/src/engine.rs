@@ -84,6 +84,7 @@ mod recent;
 mod rewrite;
 mod role;
 mod shape;
+mod split;
 mod start;
 mod state;
 mod status;
@@ -261,6 +262,7 @@ impl<D: Clone> Engine<D> {
             Event::Begin { id } => self.begin_data(id),
             Event::Trust { id } => self.trust(id),
             Event::Exclude => self.exclude(),
+            Event::Doubt { peers } => self.doubt(peers),
             Event::Reshape(shape) => self.reshape(shape),
             Event::Recorded => self.recorded(),
             Event::DiskHangs => self.disk_hangs(),

@@ -188,6 +188,11 @@ pub enum Event<D> {
     },
     /// The committed in-sync record names other replicas and not this one.
     Exclude,
+    /// This replica may have writes of its own, and the committed in-sync record names others.
+    Doubt {
+        /// Mask of the replicas in the record.
+        peers: u32,
+    },
     /// The cluster log has recorded that this replica has lost its disk. Its primary may continue
     /// with the disks of its peers.
     Recorded,

@@ -170,8 +170,9 @@ pub struct Super {
     /// as [`Self::behind`]: a peer that is being resynced lacks something, and the record may name
     /// it.
     pub left: u8,
-    /// Mask of the peers with which this replica has had a split brain. They have not agreed since,
-    /// and the control plane has not said that the data here counts. Earlier builds store 0.
+    /// Mask of the peers with which this replica has a split brain, or may have. They have not
+    /// agreed since, and the control plane has not said that the data here counts. Earlier builds
+    /// store 0.
     pub split: u8,
     /// The bitmap pages in the file have checksums.
     pub summed: bool,

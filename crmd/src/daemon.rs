@@ -654,6 +654,7 @@ impl Daemon {
                 tracing::info!(volume, "the replica on this node holds the data of the volume");
                 self.blockd.order(wire::Request::Begin { volume });
             }
+            Effect::DoubtVolume { volume, peers } => self.doubt(volume, peers),
             Effect::VolumeRecorded { volume } => {
                 tracing::error!(
                     volume,
@@ -691,6 +692,12 @@ impl Daemon {
                 self.handle.stopped();
             }
         }
+    }
+
+    fn doubt(&self, volume: String, peers: BTreeSet<String>) {
+        let peers = Vec::from_iter(peers);
+        tracing::debug!(volume, ?peers, "the replica here may have writes that do not count");
+        self.blockd.order(wire::Request::Doubt { volume, peers });
     }
 
     fn drop_peers(&self, volume: String, peers: BTreeSet<String>, epoch: u64) {

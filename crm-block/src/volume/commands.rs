@@ -142,6 +142,12 @@ impl Volume {
         self.drive(self.lock(), Some(Event::Exclude));
     }
 
+    /// Takes note that the data of `peers` counts, and that the data here may differ.
+    pub(crate) fn doubt(&self, peers: &[String]) {
+        let peers = self.mask(peers);
+        self.drive(self.lock(), Some(Event::Doubt { peers }));
+    }
+
     /// Discards the changes that only this replica has.
     pub(crate) fn discard(&self) -> Result<(), CommandError> {
         self.command(|id| Event::Discard { id })

@@ -2,6 +2,7 @@
 //! peers behind.
 
 mod checkpoints;
+mod own_writes;
 
 use crm_controller::{Controller, Effect, Event, Leadership, Peer, Start, VolumeSeen};
 use crm_core::cib::{AgentName, Cib, NvSet, Primitive, Replica, Resource, Role, Volume};
@@ -102,6 +103,8 @@ struct Alpha {
     holds: usize,
     /// How often the data plane was ordered to fail the requests to the volume.
     excluded: usize,
+    /// The peers of each order that said that the data here does not count.
+    doubts: Vec<BTreeSet<String>>,
     /// Failures that were reported.
     failures: Vec<String>,
     /// Disks that were proposed to the log.
@@ -143,6 +146,7 @@ impl Alpha {
             begun,
             holds: 0,
             excluded: 0,
+            doubts: Vec::new(),
             failures,
             disks,
             kept,
@@ -186,6 +190,7 @@ impl Alpha {
                 Effect::KeepRecords(kept) => self.kept = kept,
                 Effect::BeginVolume { .. } => self.holds += 1,
                 Effect::ExcludeVolume { .. } => self.excluded += 1,
+                Effect::DoubtVolume { peers, .. } => self.doubts.push(peers),
                 Effect::Propose(command) => match *command {
                     Command::VolumeInSync { epoch, in_sync, .. } => records.push((epoch, in_sync)),
                     Command::VolumeDisk { disk, .. } => self.disks.push(disk),

@@ -62,36 +62,11 @@ pub(super) fn is_identified(status: &StatusReply, Replica { node, disk }: &Repli
         || pool_of(&status.state.cib.pools, node, disk).is_some()
 }
 
-/// Refuses to empty a replica while another one with writes of its own could fill it. That one
-/// holds back only once it has noticed the split brain.
-fn no_wrong_source(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
-    let state = &status.state;
-    let all = || state.cib.volume(name).into_iter().flat_map(|volume| volume.near());
-    let good = state.up_to_date(name);
-    let is_apart = |other: &&Replica| {
-        other.node != node
-            && !good.contains(&other.node)
-            && state.own_writes.contains(other)
-            && of(status, name, &other.node).is_some_and(|it| it.disk > DiskState::Inconsistent)
-    };
-    let has_primary = all().any(|one| of(status, name, &one.node).is_some_and(|it| it.primary));
-    let Some(Replica { node: other, .. }) = all().find(is_apart).filter(|_| !has_primary) else {
-        return Ok(());
-    };
-    let why = format!("{node} could get {name} from {other}, which may have other data");
-    let remedy = format!("first bring {other} up to date: see `crm volume status {name}` there");
-    Err(Refusal::new(Code::DataLoss, why).about(name).about(other).remedy(remedy))
-}
-
 /// Checks that whatever the disk of a replica holds may be overwritten.
 pub(super) fn may_overwrite(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
     let known = status.state.replicas.get(name);
     let started = known.is_some_and(|known| known.disks.contains_key(node));
-    if !started {
-        return Ok(());
-    }
-    keeps_a_copy(status, name, node)?;
-    if has_all(status, name, node) { no_wrong_source(status, name, node) } else { Ok(()) }
+    if started { keeps_a_copy(status, name, node) } else { Ok(()) }
 }
 
 /// Checks that the data of a replica may be given up, to be copied again.
@@ -112,7 +87,7 @@ pub fn may_invalidate(status: &StatusReply, name: &str, node: &str) -> Result<()
     } else if of(status, name, node).is_some_and(|report| report.primary) {
         (Code::InUse, format!("{name} is primary on {node}"))
     } else {
-        return no_wrong_source(status, name, node);
+        return Ok(());
     };
     Err(Refusal::new(code, why).about(name).remedy(format!("crm volume status {name}")))
 }

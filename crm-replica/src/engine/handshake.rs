@@ -125,15 +125,6 @@ impl<D: Clone> Engine<D> {
         self.send(peer, Msg::Bits { runs: Vec::new(), last: true });
     }
 
-    /// Stores whether there is a split brain with a peer. After a restart the peer may be away, and
-    /// nothing else would keep the wrong side from filling an empty replica.
-    pub(super) fn note_split(&mut self, peer: ReplicaId, is_split: bool) {
-        if peer.is_in(self.head.split) != is_split {
-            self.head.split ^= 1 << peer.0;
-            self.store_head(After::Nothing);
-        }
-    }
-
     /// Stores what the state of a peer shows about this replica. Returns whether the two can be
     /// compared on this connection.
     fn may_compare(&mut self, peer: ReplicaId, theirs: &Hello) -> bool {

@@ -374,9 +374,8 @@ fn a_discard_counts_only_towards_the_peers_that_were_refused() {
     assert_eq!(stage.value(1, 9), written);
 }
 
-/// Node 0 has a split brain with the others, which have the same data. Returns the value of block 9
-/// on each side.
-fn one_against_the_rest(nodes: usize) -> (Stage, u64, u64) {
+/// Replicas of a volume that has an in-sync record.
+fn recorded(nodes: usize) -> Stage {
     let mut stage = Stage::new(nodes);
     stage.recorded = true;
     for at in 0..nodes {
@@ -384,11 +383,24 @@ fn one_against_the_rest(nodes: usize) -> (Stage, u64, u64) {
         stage.start(at);
     }
     stage.mend();
+    stage
+}
+
+/// Node 0 and the others have each gone on alone, and have not met since.
+fn apart(nodes: usize) -> Stage {
+    let mut stage = recorded(nodes);
     stage.cut_off(0);
     stage.promote(1, &[0]).unwrap();
     stage.write(1, 9, 1);
     stage.demote(1);
     stage.trust(0).unwrap();
+    stage
+}
+
+/// Node 0 has a split brain with the others, which have the same data. Returns the value of block 9
+/// on each side.
+fn one_against_the_rest(nodes: usize) -> (Stage, u64, u64) {
+    let mut stage = apart(nodes);
     stage.mend();
     assert_eq!(stage.engine(1).view().peers[0].link, Link::StandAlone);
     let values = (stage.value(0, 9), stage.value(1, 9));
@@ -464,6 +476,40 @@ fn a_split_brain_that_has_ended_does_not_come_back_with_a_restart() {
     stage.kill(1);
     stage.blank(2);
     (1..3).for_each(|at| stage.start(at));
+    stage.mend();
+    assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
+}
+
+#[test]
+fn a_side_that_has_not_met_the_other_stops_filling_when_it_is_doubted() {
+    let mut stage = apart(3);
+    stage.kill(2);
+    stage.blank(2);
+    stage.start(2);
+    stage.begin_join(1, 2);
+    stage.until(|stage| stage.engine(1).view().peers[1].link == Link::SyncSource);
+    stage.doubt(1, 0);
+    stage.join(1, 2);
+    assert_eq!(stage.engine(2).disk(), Disk::Inconsistent);
+    stage.mend();
+    stage.begin_data(0);
+    stage.mend();
+    assert_eq!((stage.engine(2).disk(), stage.value(2, 9)), (Disk::UpToDate, stage.value(0, 9)));
+}
+
+#[test]
+fn a_replica_that_was_only_behind_fills_again_once_it_has_caught_up() {
+    let mut stage = recorded(3);
+    stage.cut_off(1);
+    stage.promote(0, &[1]).unwrap();
+    stage.write(0, 9, 1);
+    stage.demote(0);
+    stage.doubt(1, 0);
+    stage.mend();
+    stage.doubt(1, 0);
+    [0, 2].into_iter().for_each(|at| stage.kill(at));
+    stage.blank(2);
+    stage.start(2);
     stage.mend();
     assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
 }

@@ -720,6 +720,12 @@ impl Stage {
         self.reply(id)
     }
 
+    /// Tells a replica that the in-sync record names only `recorded`.
+    pub(crate) fn doubt(&mut self, at: usize, recorded: usize) {
+        self.event(at, Event::Doubt { peers: 1 << recorded });
+        self.settle();
+    }
+
     /// Reports that the log has recorded the loss of the replica's disk.
     pub(crate) fn begin_recorded(&mut self, at: usize) {
         self.event(at, Event::Recorded);

@@ -660,6 +660,7 @@ impl World {
             }
             // The replicas here start with equal data, and there is no old data to lose.
             Effect::BeginVolume { .. }
+            | Effect::DoubtVolume { .. }
             | Effect::VolumeRecorded { .. }
             | Effect::Serve { .. }
             | Effect::Resign { .. }

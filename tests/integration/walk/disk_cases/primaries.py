@@ -7,7 +7,7 @@ from kit.host import until, within
 
 from .case import case
 from .divergence import need_kept, write
-from .own_writes import become_pair, discard_stopped, split_in_use
+from .own_writes import become_pair, cut_and_write, discard_stopped, split_in_use, unrecorded
 from .owner import PAIR, Owner, need, need_data
 from .rejoined import join_again
 
@@ -132,7 +132,6 @@ def discard_one_of_two(o: Owner) -> tuple[str, str, dict[tuple[str, str], str]]:
 def discarded_side_has_two_replicas(o: Owner) -> None:
     """The other replica of the discarded side must not bring that data back."""
     chosen, loser, data = discard_one_of_two(o)
-    need("from gamma" in o.do("crm volume invalidate r0", loser).text, "gamma may fill it again")
     o.must("crm configure location wish r0-disks role=Master inf: gamma")
     o.must("crm resource promote r0-disks")
     until("the promotion", lambda: any(o.has_device("r0", node) for node in (*PAIR, "gamma")))
@@ -174,6 +173,23 @@ def new_replica_beside_a_discarded_side(o: Owner) -> None:
 
 
 @case("own")
+def emptied_replica_beside_a_discarded_side(o: Owner) -> None:
+    """The same for a replica that is invalidated."""
+    chosen, loser, data = discard_one_of_two(o)
+    for _ in range(3):
+        until("the record", lambda: st.in_sync(o.status(), "r0") == set(PAIR))
+        o.must("crm volume invalidate r0", loser)
+        o.rest()
+        need(within(30, lambda: loser in o.good("r0", data["r0", chosen])), "it has other data")
+
+
+def bar_replication(o: Owner, node: str, peer: str, is_barred: bool) -> None:
+    """Cuts or restores only the link between the replicas of two nodes."""
+    rule = f"ip rule {'add' if is_barred else 'del'} prohibit to {o.machines.address(peer)}"
+    o.must(f"{rule} sport 7789 && {rule} dport 7789", node)
+
+
+@case("own")
 def third_replica_in_a_split_brain(o: Owner) -> None:
     """The new disk meets the idle side first. The primary needs it for its majority."""
     o.filled("r0")
@@ -181,12 +197,56 @@ def third_replica_in_a_split_brain(o: Owner) -> None:
     o.home = used
     o.must("crm resource demote r0-disks --wait")
     join_again(o, "gamma")
-    address = o.status()["nodes"][used]["address"].rpartition(":")[0]
-    rules = [f"prohibit to {address} {end} 7789" for end in ("sport", "dport")]
-    o.must(" && ".join(f"ip rule add {rule}" for rule in rules), "gamma")
+    bar_replication(o, "gamma", used, True)
     o.must("crm volume add-replica r0 gamma:@main")
     time.sleep(3)
-    o.must(" && ".join(f"ip rule del {rule}" for rule in rules), "gamma")
+    bar_replication(o, "gamma", used, False)
     o.must("crm resource promote r0-disks")
     need(within(30, lambda: "gamma" in o.good("r0", data["r0", used])), "it has the other data")
     write(o, "r0", used)
+
+
+def lose_the_side_that_counts(o: Owner, idle: str, used: str) -> None:
+    o.home = idle
+    o.must("crm resource demote r0-disks --wait")
+    join_again(o, "gamma")
+    o.lose(used)
+
+
+def need_third_replica_to_wait(o: Owner, used: str, data: str) -> None:
+    o.must("crm volume add-replica r0 gamma:@main", o.home)
+    time.sleep(3)
+    o.regain(used)
+    o.must("crm resource promote r0-disks")
+    need(within(30, lambda: o.has_device("r0", used) or o.has_device("r0", "gamma")), "no service")
+    need(within(30, lambda: "gamma" in o.good("r0", data)), "it has the other data")
+
+
+@case("own")
+def restart_in_a_split_brain(o: Owner) -> None:
+    """The side that counts is off, the other one boots, and a third replica is added."""
+    o.filled("r0")
+    idle, used, data = split_in_use(o)
+    lose_the_side_that_counts(o, idle, used)
+    o.machines.off(idle)
+    o.regain(idle)
+    o.insist("crm node attribute gamma set booted 1", idle)
+    need_third_replica_to_wait(o, used, data["r0", used])
+
+
+@case("own")
+def third_replica_before_the_sides_meet(o: Owner) -> None:
+    """The same without a boot, but neither replica knows of the split brain."""
+    o.filled("r0")
+    data = cut_and_write(o, "r0")
+    bar_replication(o, "alpha", "beta", True)
+    o.machines.cable("beta", True)
+    until("beta is online", lambda: st.online(o.status(), "beta"))
+    o.insist("crm configure property no-quorum-policy=stop")
+    o.rest()
+    idle = unrecorded(o, "r0")
+    used = min(set(PAIR) - {idle})
+    lose_the_side_that_counts(o, idle, used)
+    if idle == "alpha":
+        bar_replication(o, "alpha", "beta", False)
+    need_third_replica_to_wait(o, used, data["r0", used])
