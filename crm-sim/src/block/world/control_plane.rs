@@ -243,6 +243,9 @@ impl World {
             if self.dice(4) == 0 {
                 self.event(at, Event::Demote { id: DEMOTE })?;
             }
+        } else if !primary && self.nodes.len() > 2 && self.named() & bit(at) == 0 {
+            // It could fill a third replica. At worst the log suspects each one of own writes.
+            self.event(at, Event::Doubt { peers: self.named() })?;
         }
         self.settle_questions(at, remote);
         self.settle_promotion(at)?;
