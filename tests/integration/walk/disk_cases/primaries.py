@@ -174,13 +174,15 @@ def new_replica_beside_a_discarded_side(o: Owner) -> None:
 
 @case("own")
 def emptied_replica_beside_a_discarded_side(o: Owner) -> None:
-    """The same for a replica that is invalidated."""
+    """The same for a replica that is invalidated, and meets only the discarded side."""
     chosen, loser, data = discard_one_of_two(o)
-    for _ in range(3):
-        until("the record", lambda: st.in_sync(o.status(), "r0") == set(PAIR))
-        o.must("crm volume invalidate r0", loser)
-        o.rest()
-        need(within(30, lambda: loser in o.good("r0", data["r0", chosen])), "it has other data")
+    bar_replication(o, loser, chosen, True)
+    o.must("crm volume invalidate r0", loser)
+    time.sleep(5)
+    need_data(o.digest(loser, o.replicas("r0")[loser]), data["r0", chosen], "the emptied replica")
+    bar_replication(o, loser, chosen, False)
+    o.must("crm resource promote r0-disks")
+    need(within(30, lambda: loser in o.good("r0", data["r0", chosen])), "it is not filled")
 
 
 def bar_replication(o: Owner, node: str, peer: str, is_barred: bool) -> None:
@@ -214,7 +216,7 @@ def lose_the_side_that_counts(o: Owner, idle: str, used: str) -> None:
 
 
 def need_third_replica_to_wait(o: Owner, used: str, data: str) -> None:
-    o.must("crm volume add-replica r0 gamma:@main", o.home)
+    o.insist("crm volume add-replica r0 gamma:@main", o.home)
     time.sleep(3)
     o.regain(used)
     o.must("crm resource promote r0-disks")
@@ -230,7 +232,6 @@ def restart_in_a_split_brain(o: Owner) -> None:
     lose_the_side_that_counts(o, idle, used)
     o.machines.off(idle)
     o.regain(idle)
-    o.insist("crm node attribute gamma set booted 1", idle)
     need_third_replica_to_wait(o, used, data["r0", used])
 
 
