@@ -53,6 +53,9 @@ pub struct PeerStatus {
     pub disk: DiskState,
     /// Bytes still out of sync.
     pub out_of_sync_bytes: u64,
+    /// How many of them were surely written here without the peer. The rest may be equal.
+    #[serde(default)]
+    pub written_alone_bytes: u64,
     /// Bytes sent or received by the current or last resync.
     pub resynced_bytes: u64,
     /// Bytes per second of the current resync.

@@ -220,6 +220,7 @@ fn volume() -> block::VolumeStatus {
         primary: false,
         disk: block::DiskState::Outdated,
         out_of_sync_bytes: 4096,
+        written_alone_bytes: 4096,
         resynced_bytes: 0,
         resync_rate: 1 << 20,
         verified_ms: None,

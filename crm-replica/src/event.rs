@@ -514,6 +514,8 @@ pub struct PeerView {
     pub disk: Option<Disk>,
     /// Blocks out of sync.
     pub out_of_sync: u64,
+    /// How many of them were surely written here without it.
+    pub written_alone: u64,
     /// Blocks resynced since the last resync began.
     pub resynced: u64,
     /// What it lacks, if it is far and connected to this primary.

@@ -49,6 +49,7 @@
 //! | 512 | identity of the unfinished full copy with each replica u64 × 8 |
 //! | 576 | earlier generations, each with its last checkpoint (u64, u64) × 40 |
 //! | 1216 | lost blocks: number plus 1, checksum of what it holds, right checksum (u64, u32, u32) × 128 |
+//! | 3264 | number of blocks written without each replica u64 × 8 |
 //!
 //! Flags: 1 consistent, 2 was up to date, 4 primary, 8 clean, 16 the pages have checksums, 32 the
 //! disk failed, 64 the fields from offset 416 on are in use.
@@ -90,6 +91,7 @@ const WIDE_LOG_MAGIC: &[u8; 8] = b"CRMALOG2";
 const SHIFT_AT: usize = SLOT - 8;
 const VERSION: u32 = 1;
 const LOST_AT: usize = 576 + 16 * MOST_ENDS;
+const ALONE_AT: usize = LOST_AT + 16 * MOST_LOST;
 /// The superblock lists at most this many lost blocks.
 pub const MOST_LOST: usize = 128;
 /// Stands for no replica: no resync was in progress.
@@ -189,6 +191,10 @@ pub struct Super {
     pub copies: [u64; MOST_REPLICAS],
     /// The first blocks that no replica could supply. Earlier builds leave them out.
     pub lost_blocks: Vec<(u64, Loss)>,
+    /// For every replica that is behind: at least this many blocks were written here without it.
+    /// The bitmap gives only an upper bound, because a crash or a takeover marks whole extents.
+    /// Earlier builds store 0.
+    pub written_alone: [u64; MOST_REPLICAS],
 }
 
 /// What a disk has in place of a lost block.
@@ -295,6 +301,9 @@ impl Super {
                 put32(&mut bytes, at + 12, expected);
             }
         }
+        for (i, blocks) in self.written_alone.into_iter().enumerate() {
+            put64(&mut bytes, ALONE_AT + 8 * i, blocks);
+        }
         seal(&mut bytes);
         bytes
     }
@@ -357,6 +366,7 @@ impl Super {
             progress,
             copies: std::array::from_fn(|i| get64(bytes, 512 + 8 * i)),
             lost_blocks: (LOST_AT..).step_by(16).take(MOST_LOST).map_while(lost).collect(),
+            written_alone: std::array::from_fn(|i| get64(bytes, ALONE_AT + 8 * i)),
         })
     }
 }
@@ -621,6 +631,7 @@ pub fn format(config: &crate::Config, disk: u64) -> Vec<Piece> {
         checkpoints: true,
         progress: Progress::new(config.size),
         copies: [0; MOST_REPLICAS],
+        written_alone: [0; MOST_REPLICAS],
         lost_blocks: Vec::new(),
     };
     let mut pieces = head.next_write(layout);
@@ -914,7 +925,7 @@ mod tests {
             let full = gens.iter().map(|g| g % 2 == 0).collect();
             let head = Super { seq, size: 8192, day0: Generation(1), current: Generation(current), epoch, index: ReplicaId(0), consistent: flags[0], up_to_date: flags[1], primary: flags[2],
                 clean: flags[3], sync_from: ReplicaId(3), bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, split: 6, summed: flags[0], lost: flags[1], disk: epoch,
-                checkpoints: flags[2], copies: [current; 8], lost_blocks: (0..seq * 16).zip([Loss::Marked, Loss::Damaged { is: 1, expected: 2 }].into_iter().cycle()).collect(),
+                checkpoints: flags[2], copies: [current; 8], written_alone: [epoch; 8], lost_blocks: (0..seq * 16).zip([Loss::Marked, Loss::Damaged { is: 1, expected: 2 }].into_iter().cycle()).collect(),
                 progress: Progress { checkpoint: epoch, confirmed: seq, filled: 4096 << (seq % 2), floors: [epoch; 8], ends: vec![(Generation(3), epoch); MOST_ENDS] } };
             prop_assert_eq!(Super::decode(&head.encode()), Ok(head));
         }

@@ -208,6 +208,7 @@ impl Volume {
             primary: view.primary,
             disk: view.disk.map_or(DiskState::Unknown, disk),
             out_of_sync_bytes: view.out_of_sync * BLOCK,
+            written_alone_bytes: view.written_alone * BLOCK,
             resynced_bytes: view.resynced * BLOCK,
             resync_rate: (view.resynced * BLOCK).checked_div(seconds).unwrap_or(0),
             lag: view.lag.map(|lag| proto::Lag { bytes: lag.bytes, ms: lag.ms }),

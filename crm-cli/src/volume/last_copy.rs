@@ -174,6 +174,7 @@ commit
             primary: false,
             disk: DiskState::Inconsistent,
             out_of_sync_bytes: todo,
+            written_alone_bytes: 0,
             resynced_bytes: done,
             resync_rate: 0,
             verified_ms: None,

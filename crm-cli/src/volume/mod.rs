@@ -644,6 +644,7 @@ mod tests {
             primary: false,
             disk: DiskState::Inconsistent,
             out_of_sync_bytes: 3 << 20,
+            written_alone_bytes: 0,
             resynced_bytes: 1 << 20,
             resync_rate: 1 << 20,
             verified_ms: None,

@@ -2,6 +2,7 @@
 
 use crm_core::cib::{BesidePrimary, Victim, VolumeOptions};
 use crm_core::report::VolumeStatus;
+use std::ops::RangeInclusive;
 
 /// One of the two replicas of a split brain.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -10,8 +11,8 @@ pub struct Side {
     pub node: String,
     /// It is primary now.
     pub primary: bool,
-    /// The bytes that it has changed alone.
-    pub changed_bytes: u64,
+    /// The bytes that it has changed alone, at least and at most. A crash widens the range.
+    pub changed_bytes: RangeInclusive<u64>,
     /// When it was last promoted.
     pub promoted_ms: Option<u64>,
 }
@@ -26,7 +27,7 @@ impl Side {
             .iter()
             .find(|p| p.node == peer && p.is_split_brain() && !p.is_split_by_restore())?;
         let (primary, promoted_ms) = (status.primary, status.promoted_ms);
-        let changed_bytes = other.out_of_sync_bytes;
+        let changed_bytes = other.written_alone_bytes..=other.out_of_sync_bytes;
         Some(Self { node: node.to_owned(), primary, changed_bytes, promoted_ms })
     }
 }
@@ -37,6 +38,13 @@ fn lower<T: Ord>([a, b]: &[Side; 2], value: impl Fn(&Side) -> Option<T>) -> Opti
     order.is_ne().then_some(if order.is_lt() { a } else { b })
 }
 
+/// Returns the side that has changed less, if that is certain.
+fn surely_fewer([a, b]: &[Side; 2]) -> Option<&Side> {
+    let has_fewer =
+        |(one, other): &(&Side, &Side)| one.changed_bytes.end() < other.changed_bytes.start();
+    [(a, b), (b, a)].into_iter().find(has_fewer).map(|(one, _)| one)
+}
+
 /// Returns the side whose changes the options give up. It is never a primary.
 #[must_use]
 pub fn victim<'a>(options: &VolumeOptions, sides: &'a [Side; 2]) -> Option<&'a Side> {
@@ -45,8 +53,8 @@ pub fn victim<'a>(options: &VolumeOptions, sides: &'a [Side; 2]) -> Option<&'a S
         Victim::Nobody => None,
         Victim::YoungerPrimary => lower(sides, |side| side.promoted_ms.map(std::cmp::Reverse)),
         Victim::OlderPrimary => lower(sides, |side| side.promoted_ms),
-        Victim::ZeroChanges => sides.iter().find(|side| side.changed_bytes == 0),
-        Victim::LeastChanges => lower(sides, |side| Some(side.changed_bytes)),
+        Victim::ZeroChanges => sides.iter().find(|side| *side.changed_bytes.end() == 0),
+        Victim::LeastChanges => surely_fewer(sides),
         Victim::Node(node) => sides.iter().find(|side| side.node == node),
     };
     let chosen = match beside_primary {
@@ -87,11 +95,28 @@ mod tests {
             let sides = [("alpha", 8192, 1), ("delta", changed, 2)].map(|(node, bytes, ms)| Side {
                 node: node.to_owned(),
                 primary: primaries.contains(node),
-                changed_bytes: bytes,
+                changed_bytes: bytes..=bytes,
                 promoted_ms: Some(ms),
             });
             let found = victim(&options, &sides).map_or("", |side| &side.node);
             assert_eq!(found, expected, "{case:?}");
+        }
+    }
+
+    #[test]
+    fn marks_of_a_crash_do_not_outweigh_changes() {
+        let options = VolumeOptions(
+            [("after-sb-0pri".to_owned(), "discard-least-changes".to_owned())].into(),
+        );
+        for (alpha, expected) in [(2..=32, None), (2..=8, Some("alpha")), (13..=32, Some("delta"))]
+        {
+            let sides = [("alpha", alpha), ("delta", 12..=12)].map(|(node, changed_bytes)| Side {
+                node: node.to_owned(),
+                primary: false,
+                changed_bytes,
+                promoted_ms: None,
+            });
+            assert_eq!(victim(&options, &sides).map(|side| side.node.as_str()), expected);
         }
     }
 }

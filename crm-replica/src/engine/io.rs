@@ -376,7 +376,7 @@ impl<D: Clone> Engine<D> {
         }
         for p in self.others() {
             if sent & p.bit() == 0 {
-                self.mark(p, first, end);
+                self.mark_own_write(p, first, end);
                 // Wait also while a new generation is being stored because this peer is gone. If
                 // the write were acknowledged before that, a crash could leave the two with the
                 // same generation and different data.

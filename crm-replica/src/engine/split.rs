@@ -1,4 +1,4 @@
-//! Remembers a split brain, so that the wrong side fills no empty replica (ADR-0004).
+//! What a replica remembers of a split brain: with whom, and how much it has written (ADR-0004).
 //!
 //! Each side takes itself for up to date. If the side outside the in-sync record filled a new disk,
 //! the side in the record could lose its majority.
@@ -14,6 +14,14 @@ impl<D: Clone> Engine<D> {
             self.head.split ^= 1 << peer.0;
             self.store_head(After::Nothing);
         }
+    }
+
+    /// Marks a write of the application that a peer does not get, and counts its new blocks.
+    pub(super) fn mark_own_write(&mut self, peer: ReplicaId, first: u64, end: u64) {
+        let at = usize::from(peer);
+        let before = self.peers[at].bits.count();
+        self.mark(peer, first, end);
+        self.head.written_alone[at] += self.peers[at].bits.count() - before;
     }
 
     /// Assumes a split brain with those of the `recorded` peers that are not connected. The two

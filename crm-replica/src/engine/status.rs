@@ -245,6 +245,7 @@ impl<D: Clone> Engine<D> {
             primary: p.primary && p.stage == Stage::Established,
             disk: p.disk.filter(|_| p.stage == Stage::Established),
             out_of_sync: p.bits.count(),
+            written_alone: self.head.written_alone[usize::from(peer)].min(p.bits.count()),
             resynced: p.resynced,
             lag: self.lag_of(peer),
             why: p.why.map(|w| w.to_string()),

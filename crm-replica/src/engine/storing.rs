@@ -23,6 +23,11 @@ impl<D: Clone> Engine<D> {
 
     pub(super) fn store_head(&mut self, after: After) {
         self.head.lost_blocks = self.unreadable.stored();
+        for at in 0..self.peers.len() {
+            if !self.head.behind(at) {
+                self.head.written_alone[at] = 0;
+            }
+        }
         let pieces = self.head.next_write(self.layout);
         self.store(pieces, after);
     }

@@ -540,3 +540,31 @@ fn after_a_split_brain_has_ended_a_secondary_fills_an_empty_replica_again() {
     stage.mend();
     assert_eq!((stage.engine(0).disk(), stage.value(0, 9)), (Disk::UpToDate, chosen));
 }
+
+#[test]
+fn only_writes_count_as_written_alone_and_only_until_the_resync() {
+    let mut stage = Stage::new(2);
+    let counts = |stage: &Stage| {
+        let peer = &stage.engine(0).view().peers[0];
+        (peer.written_alone, peer.out_of_sync)
+    };
+    stage.cut_off(1);
+    stage.promote(0, &[1]).unwrap();
+    [9, 9, 10].into_iter().for_each(|block| _ = stage.write(0, block, 1));
+    stage.pass(CHECKPOINT_MS);
+    assert_eq!(counts(&stage), (2, 2));
+    stage.write(0, 11, 1);
+    stage.kill(0);
+    stage.start(0);
+    let (written, marked) = counts(&stage);
+    assert!(written == 2 && marked > 3, "{written} of {marked}");
+    stage.mend();
+    stage.cut_off(1);
+    stage.promote(0, &[1]).unwrap();
+    stage.write(0, 20, 1);
+    stage.pass(CHECKPOINT_MS);
+    stage.kill(0);
+    stage.start(0);
+    let (written, marked) = counts(&stage);
+    assert!(written <= 1 && marked > 3, "{written} of {marked}");
+}
