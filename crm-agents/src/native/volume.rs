@@ -247,7 +247,7 @@ fn bring_up(context: &Context, volume: &str) -> Result<(), Refusal> {
 }
 
 /// Promotes the volume. A peer that was connected when this was ordered may be connecting again:
-/// replicas do so after one of them has found that it went back in time.
+/// replicas do so when one of them has lost its source, or has found that it went back in time.
 fn promote(context: &Context, volume: &str) -> Result<(), Refusal> {
     let until = Instant::now() + RECONNECT.min(context.left() / 2);
     let lost = context.meta("lost_peers").unwrap_or_default();
@@ -258,7 +258,7 @@ fn promote(context: &Context, volume: &str) -> Result<(), Refusal> {
         // The leader makes a peer primary for a moment, so that it records the sync of this one.
         None => (
             Request::Promote { volume: volume.to_owned(), lost },
-            &["peer-unknown", "peer-primary"],
+            &["peer-unknown", "no-quorum", "peer-primary"],
         ),
     };
     loop {
