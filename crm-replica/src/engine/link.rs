@@ -340,6 +340,10 @@ impl<D: Clone> Engine<D> {
         if !(self.disk == Disk::UpToDate || follows) || !self.peers[usize::from(peer)].primary {
             return;
         }
+        if self.config.index.is_in(mask) {
+            // The record will name this replica, so its data counts.
+            self.others().for_each(|q| self.note_split(q, false));
+        }
         for q in self.others().filter(|q| q.is_in(mask)) {
             let at = usize::from(q);
             if self.peers[at].sync == Sync::None {

@@ -568,3 +568,19 @@ fn only_writes_count_as_written_alone_and_only_until_the_resync() {
     let (written, marked) = counts(&stage);
     assert!(written <= 1 && marked > 3, "{written} of {marked}");
 }
+
+#[test]
+fn a_doubt_ends_when_a_primary_reports_the_replica_in_sync() {
+    let mut stage = recorded(3);
+    stage.kill(2);
+    stage.cut_off(1);
+    stage.doubt(1, 2);
+    stage.mend();
+    stage.promote(0, &[2]).unwrap();
+    stage.demote(0);
+    stage.kill(0);
+    stage.blank(0);
+    stage.start(0);
+    stage.mend();
+    assert_eq!(stage.engine(0).disk(), Disk::UpToDate);
+}
