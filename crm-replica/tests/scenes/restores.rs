@@ -550,7 +550,7 @@ fn only_writes_count_as_written_alone_and_only_until_the_resync() {
     };
     stage.cut_off(1);
     stage.promote(0, &[1]).unwrap();
-    [9, 9, 10].into_iter().for_each(|block| _ = stage.write(0, block, 1));
+    [9, 9, 10].into_iter().for_each(|block| stage.write(0, block, 1));
     stage.pass(CHECKPOINT_MS);
     assert_eq!(counts(&stage), (2, 2));
     stage.write(0, 11, 1);
