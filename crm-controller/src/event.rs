@@ -60,6 +60,8 @@ pub struct VolumeSeen {
     pub away: BTreeSet<String>,
     /// Connected peers that hold no usable data: they cannot have anything newer.
     pub without_data: BTreeSet<String>,
+    /// The connected peer that is primary.
+    pub follows: Option<String>,
     /// The replica knows of no primary, and takes part in no resync.
     pub idle: bool,
     /// Identity of the data disk.

@@ -74,13 +74,19 @@ use std::sync::Arc;
 /// replica that may be promoted is preferred.
 const VOUCHED_SCORE: i32 = 100;
 
-/// A promotion that waits for its record, or for the report of a checkpoint.
+/// How long a promotion waits for the data plane to see the former primary go, in milliseconds.
+const FORMER_PRIMARY_MS: u64 = 3000;
+
+/// A promotion that waits for the former primary to go, for its record, or for the report of a
+/// checkpoint.
 #[derive(Debug)]
 pub(crate) struct Held {
     order: Order,
     volume: String,
     /// The peers that it leaves behind.
     without: BTreeSet<String>,
+    /// Until then it waits for the former primary. Only afterwards is `without` final.
+    until_ms: Option<u64>,
 }
 
 impl Held {
@@ -178,7 +184,9 @@ impl Volumes {
         let leases = (!me.state().leases.is_empty()).then(|| me.listening_ms() + me.startup_ms());
         let leases = leases.filter(|at| *at > me.now_ms());
         let arrival = self.leases.deadline(me.now_ms());
-        [self.records.deadline(cluster), checkpoint, leases, arrival].into_iter().flatten().min()
+        let held = self.held.iter().filter_map(|held| held.until_ms).min();
+        let all = [self.records.deadline(cluster), checkpoint, leases, arrival, held];
+        all.into_iter().flatten().min()
     }
 
     /// Processes a report of the data plane. The promotion score becomes a node attribute at once.
@@ -593,17 +601,23 @@ impl Volumes {
             return Err(went_back(&volume));
         }
         let lost = self.lost_peers(cluster, definition);
-        spec.params.insert(
-            "CRM_meta_lost_peers".to_owned(),
-            lost.iter().cloned().collect::<Vec<_>>().join(" "),
-        );
+        name_lost_peers(spec, &lost);
+        let until_ms =
+            self.awaits_former_primary(&volume, &lost).then(|| me.now_ms() + FORMER_PRIMARY_MS);
         let are_left_behind = lost.is_disjoint(&record.in_sync)
             && (lost.is_empty() || self.records.is_settled(me, &volume));
-        if are_left_behind && progress == Progress::Reached {
+        if are_left_behind && progress == Progress::Reached && until_ms.is_none() {
             return Ok(Some(order));
         }
-        self.held.push(Held { order, volume, without: lost });
+        self.held.push(Held { order, volume, without: lost, until_ms });
         Ok(None)
+    }
+
+    /// Checks whether the data plane still follows a primary that does not count as lost. The
+    /// leader may have noticed its death a moment earlier than this node.
+    fn awaits_former_primary(&self, volume: &str, lost: &BTreeSet<String>) -> bool {
+        let former = self.replicas.report(volume).and_then(|seen| seen.follows.as_ref());
+        former.is_some_and(|node| !lost.contains(node))
     }
 
     /// Returns the peers that a promotion here has to leave behind.
@@ -629,7 +643,7 @@ impl Volumes {
     pub(crate) fn review(
         &mut self,
         cluster: &Cluster,
-        held: Held,
+        mut held: Held,
         out: &mut Outbox,
     ) -> Result<Option<Order>, String> {
         let (me, volume) = (&cluster.me, &held.volume);
@@ -639,6 +653,16 @@ impl Volumes {
         let progress = self.checkpoints.progress(me, volume);
         if progress == Progress::Behind {
             return Err(went_back(volume));
+        }
+        if let Some(until_ms) = held.until_ms {
+            let definition = me.volume(volume).ok_or_else(|| format!("{volume} was deleted"))?;
+            held.without = self.lost_peers(cluster, definition);
+            if me.now_ms() < until_ms && self.awaits_former_primary(volume, &held.without) {
+                self.held.push(held);
+                return Ok(None);
+            }
+            name_lost_peers(&mut held.order.spec, &held.without);
+            held.until_ms = None;
         }
         let in_sync = &self.records.get(me, volume).in_sync - &held.without;
         if progress == Progress::Reached && self.records.write(cluster, volume, in_sync, out) {
@@ -718,4 +742,10 @@ fn subtract(
 
 fn went_back(volume: &str) -> String {
     format!("the replica of {volume} here lacks acknowledged writes: it went back in time")
+}
+
+/// Tells the agent which peers a promotion leaves behind.
+fn name_lost_peers(spec: &mut OpSpec, lost: &BTreeSet<String>) {
+    let names: Vec<&str> = lost.iter().map(String::as_str).collect();
+    spec.params.insert("CRM_meta_lost_peers".to_owned(), names.join(" "));
 }

@@ -634,6 +634,7 @@ impl KnownVolumes {
             primary: status.primary,
             away,
             without_data,
+            follows: status.peers.iter().find(|p| p.primary).map(|p| p.node.clone()),
             idle: !status.primary && !status.peers.iter().any(is_busy),
             disk: status.disk_id,
             path: status.disk_path,

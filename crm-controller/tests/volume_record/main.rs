@@ -2,6 +2,7 @@
 //! peers behind.
 
 mod checkpoints;
+mod former_primary;
 mod own_writes;
 
 use crm_controller::{Controller, Effect, Event, Leadership, Peer, Start, VolumeSeen};
