@@ -286,6 +286,8 @@ impl<D: Clone> Engine<D> {
             self.store_head(After::Ready { peer, conn });
         } else if source {
             self.al.source_of(peer);
+            // The target may get these writes, and its last answer may be lost.
+            self.head.written_alone[usize::from(peer)] = 0;
             // From now on the target stores checkpoints, so it cannot show again what it lacked.
             self.store_changed_bits();
             self.head.copies[usize::from(peer)] = copy;

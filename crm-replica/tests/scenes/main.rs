@@ -11,6 +11,7 @@ mod outages;
 mod restores;
 mod size;
 mod snapshots;
+mod split_brains;
 mod stage;
 mod zones;
 
