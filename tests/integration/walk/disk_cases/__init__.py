@@ -3,8 +3,9 @@ from . import (aliases, blank_sources, comebacks, damage, deletion, devices, div
                former_disks, former_nodes, half_copies, identity, last_copies, late_disks,
                late_force, late_removal, late_swaps, lost_blocks, meanwhile, mishaps,
                missed_removal, mounts, namesakes, new_cluster, no_room, no_serial, own_writes,
-               primaries, recovered, rejoined, restore, returns, reuse, rollbacks, second_copies,
-               small_disks, stale_disks, strangers, streams, survivors, swaps, uncompared)
+               primaries, recovered, rejoined, restore, returns, reuse, rollbacks, rules,
+               second_copies, small_disks, stale_disks, strangers, streams, survivors, swaps,
+               uncompared)
 from .case import CASES
 
 __all__ = ["CASES", "aliases", "blank_sources", "comebacks", "damage", "deletion", "devices",
@@ -12,5 +13,5 @@ __all__ = ["CASES", "aliases", "blank_sources", "comebacks", "damage", "deletion
            "last_copies", "late_disks", "late_force", "late_removal", "late_swaps", "lost_blocks",
            "meanwhile", "mishaps", "missed_removal", "mounts", "namesakes", "new_cluster",
            "no_room", "no_serial", "own_writes", "primaries", "recovered", "rejoined", "restore",
-           "returns", "reuse", "rollbacks", "second_copies", "small_disks", "stale_disks",
+           "returns", "reuse", "rollbacks", "rules", "second_copies", "small_disks", "stale_disks",
            "strangers", "streams", "survivors", "swaps", "uncompared"]
