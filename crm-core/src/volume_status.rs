@@ -56,6 +56,9 @@ pub struct PeerStatus {
     /// How many of them were surely written here without the peer. The rest may be equal.
     #[serde(default)]
     pub written_alone_bytes: u64,
+    /// The replica here has been promoted since it left the peer behind.
+    #[serde(default)]
+    pub promoted_again: bool,
     /// Bytes sent or received by the current or last resync.
     pub resynced_bytes: u64,
     /// Bytes per second of the current resync.

@@ -221,6 +221,7 @@ fn volume() -> block::VolumeStatus {
         disk: block::DiskState::Outdated,
         out_of_sync_bytes: 4096,
         written_alone_bytes: 4096,
+        promoted_again: true,
         resynced_bytes: 0,
         resync_rate: 1 << 20,
         verified_ms: None,

@@ -516,6 +516,8 @@ pub struct PeerView {
     pub out_of_sync: u64,
     /// How many of them were surely written here without it.
     pub written_alone: u64,
+    /// This replica has been promoted since it left that one behind.
+    pub promoted_again: bool,
     /// Blocks resynced since the last resync began.
     pub resynced: u64,
     /// What it lacks, if it is far and connected to this primary.

@@ -41,6 +41,7 @@
 //! | 392 | generation of which an inconsistent replica has parts u64, 0 = none |
 //! | 400 | mask of the peers that the in-sync record has left behind u8 |
 //! | 401 | mask of the peers with which there is a split brain u8 |
+//! | 402 | mask of the peers that were already behind at a promotion u8 |
 //! | 408 | identity of the data disk u64, 0 = not given yet |
 //! | 416 | last checkpoint u64 |
 //! | 424 | last confirmed checkpoint u64 |
@@ -176,6 +177,9 @@ pub struct Super {
     /// agreed since, and the control plane has not said that the data here counts. Earlier builds
     /// store 0.
     pub split: u8,
+    /// Mask of the peers that were already behind at a promotion here, and still are. Earlier
+    /// builds store 0.
+    pub promoted_again: u8,
     /// The bitmap pages in the file have checksums.
     pub summed: bool,
     /// The data disk failed, and its data must not be used. Only earlier builds store this.
@@ -286,6 +290,7 @@ impl Super {
         put64(&mut bytes, 392, self.goal.0);
         bytes[400] = self.left;
         bytes[401] = self.split;
+        bytes[402] = self.promoted_again;
         put64(&mut bytes, 408, self.disk);
         let Progress { checkpoint, confirmed, filled, floors, ends } = &self.progress;
         let unfilled = if *filled < self.size { *filled } else { 0 };
@@ -359,6 +364,7 @@ impl Super {
             goal: generation(392),
             left: bytes[400],
             split: bytes[401],
+            promoted_again: bytes[402],
             summed: flags & 16 != 0,
             lost: flags & 32 != 0,
             disk: get64(bytes, 408),
@@ -625,6 +631,7 @@ pub fn format(config: &crate::Config, disk: u64) -> Vec<Piece> {
         goal: NEVER,
         left: 0,
         split: 0,
+        promoted_again: 0,
         summed: true,
         lost: false,
         disk,
@@ -924,7 +931,7 @@ mod tests {
             history in proptest::collection::vec(1u64.., 0..=32)) {
             let full = gens.iter().map(|g| g % 2 == 0).collect();
             let head = Super { seq, size: 8192, day0: Generation(1), current: Generation(current), epoch, index: ReplicaId(0), consistent: flags[0], up_to_date: flags[1], primary: flags[2],
-                clean: flags[3], sync_from: ReplicaId(3), bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, split: 6, summed: flags[0], lost: flags[1], disk: epoch,
+                clean: flags[3], sync_from: ReplicaId(3), bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, split: 6, promoted_again: 7, summed: flags[0], lost: flags[1], disk: epoch,
                 checkpoints: flags[2], copies: [current; 8], written_alone: [epoch; 8], lost_blocks: (0..seq * 16).zip([Loss::Marked, Loss::Damaged { is: 1, expected: 2 }].into_iter().cycle()).collect(),
                 progress: Progress { checkpoint: epoch, confirmed: seq, filled: 4096 << (seq % 2), floors: [epoch; 8], ends: vec![(Generation(3), epoch); MOST_ENDS] } };
             prop_assert_eq!(Super::decode(&head.encode()), Ok(head));

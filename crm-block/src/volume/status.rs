@@ -209,6 +209,7 @@ impl Volume {
             disk: view.disk.map_or(DiskState::Unknown, disk),
             out_of_sync_bytes: view.out_of_sync * BLOCK,
             written_alone_bytes: view.written_alone * BLOCK,
+            promoted_again: view.promoted_again,
             resynced_bytes: view.resynced * BLOCK,
             resync_rate: (view.resynced * BLOCK).checked_div(seconds).unwrap_or(0),
             lag: view.lag.map(|lag| proto::Lag { bytes: lag.bytes, ms: lag.ms }),

@@ -175,6 +175,7 @@ commit
             disk: DiskState::Inconsistent,
             out_of_sync_bytes: todo,
             written_alone_bytes: 0,
+            promoted_again: false,
             resynced_bytes: done,
             resync_rate: 0,
             verified_ms: None,

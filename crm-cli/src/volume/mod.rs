@@ -645,6 +645,7 @@ mod tests {
             disk: DiskState::Inconsistent,
             out_of_sync_bytes: 3 << 20,
             written_alone_bytes: 0,
+            promoted_again: false,
             resynced_bytes: 1 << 20,
             resync_rate: 1 << 20,
             verified_ms: None,

@@ -13,7 +13,8 @@ pub struct Side {
     pub primary: bool,
     /// The bytes that it has changed alone, at least and at most. A crash widens the range.
     pub changed_bytes: RangeInclusive<u64>,
-    /// When it was last promoted.
+    /// When it got the role in which it went on alone. `None` after a later promotion: the cluster
+    /// makes one after a boot, and that says nothing about which data is newer.
     pub promoted_ms: Option<u64>,
 }
 
@@ -26,7 +27,8 @@ impl Side {
             .peers
             .iter()
             .find(|p| p.node == peer && p.is_split_brain() && !p.is_split_by_restore())?;
-        let (primary, promoted_ms) = (status.primary, status.promoted_ms);
+        let primary = status.primary;
+        let promoted_ms = status.promoted_ms.filter(|_| !other.promoted_again);
         let changed_bytes = other.written_alone_bytes..=other.out_of_sync_bytes;
         Some(Self { node: node.to_owned(), primary, changed_bytes, promoted_ms })
     }
@@ -57,10 +59,12 @@ pub fn victim<'a>(options: &VolumeOptions, sides: &'a [Side; 2]) -> Option<&'a S
         Victim::LeastChanges => surely_fewer(sides),
         Victim::Node(node) => sides.iter().find(|side| side.node == node),
     };
+    let is_newly_primary = |side: &Side| side.primary && side.promoted_ms.is_none();
     let chosen = match beside_primary {
         _ if sides.iter().all(|side| !side.primary) => named,
         BesidePrimary::Nobody => None,
         BesidePrimary::Consensus => named,
+        BesidePrimary::Secondary if sides.iter().any(is_newly_primary) => None,
         BesidePrimary::Secondary => sides.iter().find(|side| !side.primary),
     };
     chosen.filter(|side| !side.primary)
@@ -117,6 +121,23 @@ mod tests {
                 promoted_ms: None,
             });
             assert_eq!(victim(&options, &sides).map(|side| side.node.as_str()), expected);
+        }
+    }
+
+    #[test]
+    fn a_later_promotion_decides_nothing() {
+        for (none, one) in
+            [("discard-older-primary", "consensus"), ("disconnect", "discard-secondary")]
+        {
+            let rules = [("after-sb-0pri", none), ("after-sb-1pri", one)];
+            let options = VolumeOptions(rules.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
+            let sides = [("alpha", None), ("delta", Some(2))].map(|(node, promoted_ms)| Side {
+                node: node.to_owned(),
+                primary: node == "alpha",
+                changed_bytes: 1..=1,
+                promoted_ms,
+            });
+            assert_eq!(victim(&options, &sides), None, "{none} {one}");
         }
     }
 }

@@ -311,6 +311,8 @@ impl<D: Clone> Engine<D> {
         self.end_hold_of_secondary();
         self.peers.iter_mut().for_each(|p| p.lost_as_primary = false);
         self.head.primary = true;
+        let left_before = self.mask_of(|p| self.head.bitmap[usize::from(p)] != NEVER);
+        self.head.promoted_again |= left_before.to_le_bytes()[0];
         // The disk of a replica that was removed may still be in this generation.
         let removed = u32::from(self.head.left & self.config.free);
         self.head.left = self.mask_of(|p| p.is_in(promoting.lost)).to_le_bytes()[0];

@@ -246,6 +246,7 @@ impl<D: Clone> Engine<D> {
             disk: p.disk.filter(|_| p.stage == Stage::Established),
             out_of_sync: p.bits.count(),
             written_alone: self.head.written_alone[usize::from(peer)].min(p.bits.count()),
+            promoted_again: peer.is_in(self.head.promoted_again),
             resynced: p.resynced,
             lag: self.lag_of(peer),
             why: p.why.map(|w| w.to_string()),

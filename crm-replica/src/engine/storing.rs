@@ -26,6 +26,7 @@ impl<D: Clone> Engine<D> {
         for at in 0..self.peers.len() {
             if !self.head.behind(at) {
                 self.head.written_alone[at] = 0;
+                self.head.promoted_again &= !(1 << at);
             }
         }
         let pieces = self.head.next_write(self.layout);

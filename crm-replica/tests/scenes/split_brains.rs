@@ -247,3 +247,20 @@ fn writes_that_a_resync_has_copied_do_not_count_although_its_end_was_not_heard()
     let peer = &stage.engine(0).view().peers[0];
     assert!(peer.out_of_sync > 3 && peer.written_alone == 0, "{peer:?}");
 }
+
+#[test]
+fn a_second_promotion_without_the_peer_is_remembered_until_the_resync() {
+    let mut stage = Stage::new(2);
+    let is_again = |stage: &Stage| stage.engine(0).view().peers[0].promoted_again;
+    stage.cut_off(1);
+    stage.promote(0, &[1]).unwrap();
+    stage.write(0, 9, 1);
+    assert!(!is_again(&stage));
+    stage.demote(0);
+    stage.promote(0, &[1]).unwrap();
+    stage.kill(0);
+    stage.start(0);
+    assert!(is_again(&stage));
+    stage.mend();
+    assert!(!is_again(&stage));
+}

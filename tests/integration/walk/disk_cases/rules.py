@@ -46,3 +46,27 @@ def rule_after_a_power_cut(o: Owner) -> None:
     o.cluster.boot("alpha")
     meet_under_the_rule(o)
     need(not within(15, lambda: o.digest("beta", disk) != data), "more changes are discarded")
+
+
+def rule_after_a_boot(o: Owner, rules: str) -> None:
+    """Both go on alone. Alpha boots, and the cluster promotes it again. Beta keeps its data."""
+    data = split_unevenly(o)
+    disk = o.replicas("r0")["beta"]
+    o.machines.off("alpha")
+    o.machines.cable("beta", True)
+    o.cluster.boot("alpha")
+    until("the promotion", lambda: o.has_device("r0", "alpha") and not o.has_device("r0", "beta"))
+    o.insist(f"crm volume set r0 {rules}")
+    need(not within(15, lambda: o.digest("beta", disk) != data), "the survivor is discarded")
+
+
+@case("own")
+def older_primary_is_promoted_again(o: Owner) -> None:
+    """That does not make it the younger one."""
+    rule_after_a_boot(o, "after-sb-0pri=discard-older-primary after-sb-1pri=consensus")
+
+
+@case("own")
+def survivor_is_made_secondary(o: Owner) -> None:
+    """It was the only primary when the two met."""
+    rule_after_a_boot(o, "after-sb-1pri=discard-secondary")
