@@ -113,7 +113,7 @@ impl KernelDevice {
     pub(super) fn claim(&self, shown: &Path) -> Result<File, FrontError> {
         match self.open(true) {
             Ok(handle) => {
-                if let Err(error) = handle.sync_all() {
+                if let Err(error) = openers::flush(&self.node()?) {
                     // The volume refused these bytes (quorum or disk lost), and their writes were
                     // not acknowledged. They must not keep the volume primary.
                     tracing::warn!(%error, device = %shown.display(), "bytes that were not acknowledged are dropped");

@@ -8,7 +8,7 @@
 //!
 //! A last close waits for the requests of the device. A worker that is killed in it would never
 //! end, and so the worker that has to answer them would never start. So a process of its own asks,
-//! the *prober*.
+//! the *prober*. It also flushes a device, for the same reason.
 
 use super::error::{FrontError, step};
 use super::sys;
@@ -25,9 +25,13 @@ use std::sync::{Mutex, PoisonError};
 
 /// The variable that makes this program a prober.
 const MARK: &str = "CRM_BLOCK_PROBER";
+/// The first word of its questions. The path of the device follows.
+const LOOK: &str = "look";
+const FLUSH: &str = "flush";
 /// Its answers. Any other line is an error.
 const OPEN: &str = "open";
 const CLOSED: &str = "closed";
+const FLUSHED: &str = "flushed";
 /// How often the page has to be gone. A page that cannot be read cannot be pinned, and something
 /// else may drop it in the microseconds between two looks.
 const ROUNDS: u32 = 3;
@@ -40,23 +44,37 @@ static IDLE: Mutex<Vec<Prober>> = Mutex::new(Vec::new());
 /// Returns whether anybody has a block device or a file open. If not, nothing of it is cached.
 /// Of a block device, this may read up to [`probed_bytes`] at its end, and wait for that.
 pub(super) fn is_open(device: &Path) -> Result<bool, FrontError> {
+    match ask(LOOK, device)?.trim_end() {
+        OPEN => Ok(true),
+        CLOSED => Ok(false),
+        why => Err(step("look for openers of", device)(io::Error::other(why))),
+    }
+}
+
+/// Writes out the page cache of a block device, and flushes the device.
+pub(super) fn flush(device: &Path) -> Result<(), FrontError> {
+    match ask(FLUSH, device)?.trim_end() {
+        FLUSHED => Ok(()),
+        why => Err(step("flush", device)(io::Error::other(why))),
+    }
+}
+
+/// Returns the answer of a prober.
+fn ask(question: &str, device: &Path) -> Result<String, FrontError> {
+    let line = format!("{question} {}\n", device.display());
     let idle = || IDLE.lock().unwrap_or_else(PoisonError::into_inner);
     let waiting = idle().pop();
     // One that has waited may have been killed meanwhile.
-    let answered = match waiting.map(|prober| prober.ask(device)) {
+    let answered = match waiting.map(|prober| prober.ask(&line)) {
         Some(Ok(answered)) => Ok(answered),
-        Some(Err(_)) | None => Prober::start().and_then(|prober| prober.ask(device)),
+        Some(Err(_)) | None => Prober::start().and_then(|prober| prober.ask(&line)),
     };
     let (prober, answer) = answered.map_err(step("ask a prober about", device))?;
     let mut idle = idle();
     if idle.len() < MOST_IDLE {
         idle.push(prober);
     }
-    match answer.trim_end() {
-        OPEN => Ok(true),
-        CLOSED => Ok(false),
-        why => Err(step("look for openers of", device)(io::Error::other(why))),
-    }
+    Ok(answer)
 }
 
 /// Returns the length of the only range of a device that [`is_open`] reads.
@@ -84,9 +102,9 @@ impl Prober {
         Ok(Self { child, answers })
     }
 
-    fn ask(mut self, device: &Path) -> io::Result<(Self, String)> {
+    fn ask(mut self, line: &str) -> io::Result<(Self, String)> {
         let questions = self.child.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-        questions.write_all(format!("{}\n", device.display()).as_bytes())?;
+        questions.write_all(line.as_bytes())?;
         let mut answer = String::new();
         match self.answers.read_line(&mut answer)? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -109,10 +127,7 @@ impl Drop for Prober {
 pub fn run_as_prober() -> Option<ExitCode> {
     std::env::var_os(MARK)?;
     let answer = |line: io::Result<String>| {
-        let said = match look(Path::new(&line?)) {
-            Ok(open) => if open { OPEN } else { CLOSED }.to_owned(),
-            Err(error) => error.to_string(),
-        };
+        let said = carry_out(&line?).map_or_else(|error| error.to_string(), str::to_owned);
         writeln!(io::stdout(), "{said}")
     };
     // The kernel sends this signal when somebody opens a file that has a lease.
@@ -124,6 +139,15 @@ pub fn run_as_prober() -> Option<ExitCode> {
             ExitCode::FAILURE
         }
     })
+}
+
+/// Returns the answer to a question. The device is closed again by then.
+fn carry_out(line: &str) -> io::Result<&'static str> {
+    match line.split_once(' ') {
+        Some((LOOK, path)) => Ok(if look(Path::new(path))? { OPEN } else { CLOSED }),
+        Some((FLUSH, path)) => File::open(path)?.sync_all().map(|()| FLUSHED),
+        _ => Err(io::Error::other("unknown question")),
+    }
 }
 
 fn look(path: &Path) -> io::Result<bool> {
