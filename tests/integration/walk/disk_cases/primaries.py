@@ -251,3 +251,19 @@ def third_replica_before_the_sides_meet(o: Owner) -> None:
     if idle == "alpha":
         bar_replication(o, "alpha", "beta", False)
     need_third_replica_to_wait(o, used, data["r0", used])
+
+
+@case("own")
+def worker_is_killed_in_a_demotion(o: Owner) -> None:
+    """The last flush of the device waits for a peer. The next worker has to start all the same."""
+    o.filled("r0")
+    o.must("crm volume promote r0")
+    data = write(o, "r0", "alpha")
+    o.must(f"dd if={device('r0')} of={device('r0')} count=8 conv=notrunc status=none")
+    worker, peer = (o.cluster.daemons(node)["worker"] for node in PAIR)
+    o.cluster.signal("beta", "STOP", [peer])
+    o.must(f"crm volume demote r0 >/dev/null 2>&1 & sleep 0.3; kill -KILL {worker}")
+    o.cluster.signal("beta", "CONT", [peer])
+    need(within(15, lambda: o.do(f"test -e /proc/{worker}").code != 0), "the worker never ends")
+    o.insist("crm volume demote r0")
+    o.need_copies("r0", data)
