@@ -1,12 +1,16 @@
 //! Cleans up the failures on this node whose cause has gone. Otherwise an outage of the switch
-//! would ban an address from all nodes for good, and a slow pool would ban a volume.
+//! would ban an address from all nodes for good, a slow pool would ban a volume, and a crash of
+//! crm-blockd would ban a file system.
 
-use crm_agents::native::{carrier, volume};
+use crate::block::Link;
+use crm_agents::native::{carrier, filesystem, volume};
 use crm_core::cib::{Volume, volume_of};
+use crm_core::report::VolumeStatus;
 use crm_core::report::replicas::report;
 use crm_core::status::split_key;
 use crm_core::store::{Command, State};
 use crm_membership::Handle;
+use crm_proto::block::{Reply, Request};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -20,6 +24,10 @@ enum Cause<'a> {
     NoCarrier(&'a str),
     /// The data plane did not have this volume yet, as before a pool has made its disk.
     NoReplica(&'a str),
+    /// The data plane did not answer a start of this volume.
+    NoAnswer(&'a str),
+    /// The device of this volume was dead or missing at this time.
+    NoDevice(&'a str, u64),
 }
 
 pub(crate) async fn watch(handle: Handle) {
@@ -31,10 +39,17 @@ pub(crate) async fn watch(handle: Handle) {
             tracing::warn!(why, "cannot tell whether a carrier is back");
             Vec::new()
         });
+        let loaded = loaded().await;
+        let own = |name: &str| loaded.iter().find(|status| status.name == name);
         let state = states.borrow().clone();
         let is_gone = |cause| match cause {
             Cause::NoCarrier(nic) => present.iter().any(|name| name == nic),
             Cause::NoReplica(name) => can_start(&state, name, node),
+            Cause::NoAnswer(name) => own(name).is_some(),
+            // Only once for each promotion: the device may stay unreadable.
+            Cause::NoDevice(name, when_ms) => {
+                own(name).is_some_and(|it| it.primary && it.promoted_ms > Some(when_ms))
+            }
         };
         let back = failures(&state, node).filter(|(_, cause)| is_gone(*cause));
         let back: BTreeSet<String> = back.map(|(id, _)| id.to_owned()).collect();
@@ -46,6 +61,17 @@ pub(crate) async fn watch(handle: Handle) {
             }
         }
         before = &back - &before;
+    }
+}
+
+/// Returns the volumes of the data plane here. There are none while it is away.
+async fn loaded() -> Vec<VolumeStatus> {
+    match Link::new().call(Request::Status { volume: None }).await {
+        Ok(Reply::Status(all)) => all,
+        other => {
+            tracing::debug!(?other, "crm-blockd has not listed its volumes");
+            Vec::new()
+        }
     }
 }
 
@@ -65,9 +91,18 @@ fn failures<'a>(state: &'a State, node: &str) -> impl Iterator<Item = (&'a str, 
     let histories = state.status.nodes.get(node).into_iter().flat_map(|status| &status.resources);
     histories.filter_map(|(key, history)| {
         let (id, failure) = (split_key(key).0, history.last_failure.as_ref()?);
-        let cause = if volume::was_undefined(failure) {
+        let managed = || {
             let own = state.cib.primitive(id)?;
-            Cause::NoReplica(volume_of(&own.agent.to_string(), |key| own.params.get(key))?)
+            volume_of(&own.agent.to_string(), |key| own.params.get(key))
+        };
+        let cause = if volume::was_undefined(failure) {
+            Cause::NoReplica(managed()?)
+        } else if volume::was_unanswered(failure) {
+            Cause::NoAnswer(managed()?)
+        } else if filesystem::was_unreadable(failure) {
+            let device = state.cib.primitive(id)?.params.get("device")?;
+            let volume = state.cib.volumes.iter().find(|volume| volume.has_device(device))?;
+            Cause::NoDevice(&volume.name, failure.when_ms)
         } else {
             Cause::NoCarrier(carrier::lost(failure)?)
         };

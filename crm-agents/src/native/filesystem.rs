@@ -11,7 +11,7 @@ use super::{
     Action, Agent, fsck, fuse2fs, holders, limited, mmp, mount_copies, mounts, nfsd_holds, param,
 };
 use crate::exec;
-use crm_core::status::rc;
+use crm_core::status::{OpResult, rc};
 use nix::mount::{MntFlags, umount2};
 use nix::sys::signal::Signal;
 use std::io::{Read, Write};
@@ -20,6 +20,10 @@ use std::time::Instant;
 
 /// Pause before a busy mount without a known holder is tried again, in milliseconds.
 const AGAIN_MS: u8 = 100;
+
+/// How the reason begins when a start fails on a device that is dead or missing. If it is that of a
+/// volume, crmd tries again after the next promotion.
+const UNREADABLE: &str = "its device cannot be read: ";
 
 /// The agent.
 pub(super) static AGENT: Agent = Agent {
@@ -86,12 +90,27 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
         options: context.get("options"),
     };
     match action {
-        Action::Start => start(context, &wanted),
+        Action::Start => start(context, &wanted).map_err(|failure| explain(failure, &wanted)),
         Action::Stop => stop(context, &wanted),
         Action::Monitor | Action::Notify | Action::Promote | Action::Demote => {
             monitor(context, &wanted)
         }
     }
+}
+
+/// Says so if a start has failed on its device. The message of mount blames the file system.
+fn explain(mut failure: Failure, wanted: &Parameters) -> Failure {
+    let read = || std::fs::File::open(&wanted.device)?.read_exact(&mut [0]);
+    if wanted.device.starts_with("/dev/") && !wanted.is_bind() && read().is_err() {
+        failure.why.insert_str(0, UNREADABLE);
+    }
+    failure
+}
+
+/// Returns whether a start of this agent has failed because its device could not be read.
+#[must_use]
+pub fn was_unreadable(failure: &OpResult) -> bool {
+    failure.op == "start" && failure.reason.starts_with(UNREADABLE)
 }
 
 /// Returns whether the mount is from the wanted device, also under another name.

@@ -17,7 +17,7 @@ mod export;
 mod export_options;
 mod exports_table;
 pub mod ext4;
-mod filesystem;
+pub mod filesystem;
 mod fsck;
 mod fuse2fs;
 mod guest;

@@ -25,6 +25,8 @@ const BUSY: Duration = Duration::from_secs(3);
 const DEFINED: Duration = Duration::from_secs(3);
 /// How the reason begins when a start does not find its volume. crmd tries such a start again.
 const UNDEFINED: &str = "no replica yet: ";
+/// How the reason begins when blockd is away. crmd tries such a start again too.
+const UNANSWERED: &str = "talk to crm-blockd (is it running?)";
 /// How long a stop waits for the news that the last user of a volume with leases has gone.
 const RELEASE: Duration = Duration::from_millis(250);
 /// What a stop keeps of its time for its own work while it waits for another node.
@@ -66,7 +68,7 @@ enum Refusal {
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         match refusal {
-            Refusal::Away(why) => Self::io("talk to crm-blockd (is it running?)", &why),
+            Refusal::Away(why) => Self::io(UNANSWERED, &why),
             Refusal::No(code, why) if code == "unknown-volume" => Self::new(rc::ERR_INSTALLED, why),
             Refusal::No(code, why) => Self::new(rc::ERR_GENERIC, format!("{why} ({code})")),
         }
@@ -79,6 +81,12 @@ pub fn was_undefined(failure: &OpResult) -> bool {
     failure.op == "start"
         && (failure.status, failure.rc) == (ExecStatus::Complete, rc::ERR_INSTALLED)
         && failure.reason.starts_with(UNDEFINED)
+}
+
+/// Returns whether a start of this agent has failed because blockd was away.
+#[must_use]
+pub fn was_unanswered(failure: &OpResult) -> bool {
+    failure.op == "start" && failure.reason.starts_with(UNANSWERED)
 }
 
 /// Sends one request to blockd. If blockd is not running, waits for it up to `away`, because it may
