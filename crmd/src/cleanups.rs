@@ -25,9 +25,9 @@ enum Cause<'a> {
     /// The data plane did not have this volume yet, as before a pool has made its disk.
     NoReplica(&'a str),
     /// The data plane did not answer a start of this volume.
-    NoAnswer(&'a str),
+    Unanswered(&'a str),
     /// The device of this volume was dead or missing at this time.
-    NoDevice(&'a str, u64),
+    Unreadable(&'a str, u64),
 }
 
 pub(crate) async fn watch(handle: Handle) {
@@ -45,9 +45,9 @@ pub(crate) async fn watch(handle: Handle) {
         let is_gone = |cause| match cause {
             Cause::NoCarrier(nic) => present.iter().any(|name| name == nic),
             Cause::NoReplica(name) => can_start(&state, name, node),
-            Cause::NoAnswer(name) => own(name).is_some(),
+            Cause::Unanswered(name) => own(name).is_some(),
             // Only once for each promotion: the device may stay unreadable.
-            Cause::NoDevice(name, when_ms) => {
+            Cause::Unreadable(name, when_ms) => {
                 own(name).is_some_and(|it| it.primary && it.promoted_ms > Some(when_ms))
             }
         };
@@ -98,11 +98,11 @@ fn failures<'a>(state: &'a State, node: &str) -> impl Iterator<Item = (&'a str, 
         let cause = if volume::was_undefined(failure) {
             Cause::NoReplica(managed()?)
         } else if volume::was_unanswered(failure) {
-            Cause::NoAnswer(managed()?)
+            Cause::Unanswered(managed()?)
         } else if filesystem::was_unreadable(failure) {
             let device = state.cib.primitive(id)?.params.get("device")?;
             let volume = state.cib.volumes.iter().find(|volume| volume.has_device(device))?;
-            Cause::NoDevice(&volume.name, failure.when_ms)
+            Cause::Unreadable(&volume.name, failure.when_ms)
         } else {
             Cause::NoCarrier(carrier::lost(failure)?)
         };
