@@ -212,6 +212,14 @@ impl State {
         (!waits).then_some(tenure.wish)
     }
 
+    /// Checks whether a flush can succeed without a server. Each `sync` on this node sends one, and
+    /// must not end the use of an idle mount.
+    fn has_nothing_to_flush(&self) -> bool {
+        let is_flushed = self.current.as_ref().is_some_and(|own| !own.client.needs_flush());
+        self.note.tenure.is_none_or(|tenure| !tenure.wish.write)
+            || is_flushed && self.note.failed.is_none()
+    }
+
     /// Gives up the read that looks for openers, if nothing else of a writer waits for a server. It
     /// may have begun before the server was missed, and must not end the use of an idle mount.
     fn drop_probe(&mut self) -> Option<Completion> {
@@ -514,7 +522,7 @@ impl Target for Attachment {
             *fua = true;
         }
         let admitted = match &op {
-            Op::Flush if state.note.tenure.is_none_or(|tenure| !tenure.wish.write) => Ok(None),
+            Op::Flush if state.has_nothing_to_flush() => Ok(None),
             Op::Read(at) | Op::Change { at, .. } if at.end > state.note.spec.size_bytes => {
                 Err(io::Error::other(crm_replica::Failure::Range))
             }

@@ -109,6 +109,8 @@ pub struct Client<B> {
     counted: u64,
     /// So many of them are durable.
     flushed: u64,
+    /// A flush has succeeded. Before that, an earlier process may have left writes to flush.
+    has_flushed: bool,
     /// Repairs that are not answered yet.
     repairs: usize,
     flush_bytes: u64,
@@ -119,7 +121,8 @@ impl<B: Clone> Client<B> {
     #[must_use]
     pub fn new(flush_bytes: u64) -> Self {
         let (queue, sent, kept) = (VecDeque::new(), Vec::new(), BTreeMap::new());
-        Self { last: 0, queue, sent, kept, counted: 0, flushed: 0, repairs: 0, flush_bytes }
+        let (last, counted, flushed, has_flushed, repairs) = Default::default();
+        Self { last, queue, sent, kept, counted, flushed, has_flushed, repairs, flush_bytes }
     }
 
     fn request(&mut self, op: Op<B>, origin: Origin) -> Request<B> {
@@ -138,6 +141,12 @@ impl<B: Clone> Client<B> {
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.queue.is_empty() && self.sent.is_empty() && self.kept.is_empty()
+    }
+
+    /// Checks whether a flush has to go to the server. If not, it can be answered at once.
+    #[must_use]
+    pub fn needs_flush(&self) -> bool {
+        !self.has_flushed || !self.is_settled()
     }
 
     /// Takes back a read that is not sent, if all else is settled.
@@ -193,7 +202,7 @@ impl<B: Clone> Client<B> {
             (_, Origin::Repair | Origin::Relief) if !good => return Answered::Broken,
             (_, Origin::Repair) => self.repairs -= 1,
             (Op::Flush, _) if good => {
-                self.flushed = self.flushed.max(mark);
+                (self.flushed, self.has_flushed) = (self.flushed.max(mark), true);
                 self.kept.retain(|_, kept| kept.mark > mark);
             }
             (Op::Change { at, to, fua }, _) if good => self.keep(at, to, fua),
@@ -289,6 +298,18 @@ mod tests {
         let (repair, op) = all_sent(&mut client).remove(0);
         assert_eq!(op, write(0..10, 1, false));
         assert_eq!(client.answered(repair, false), Answered::Broken);
+    }
+
+    #[test]
+    fn only_the_first_flush_and_one_after_a_write_need_the_server() {
+        let mut client = Client::new(FLUSH_BYTES);
+        for _ in 0..2 {
+            assert!(client.needs_flush());
+            carry_out(&mut client, Op::Flush);
+            carry_out(&mut client, write(0..10, 1, true));
+            assert!(!client.needs_flush());
+            carry_out(&mut client, write(0..10, 2, false));
+        }
     }
 
     #[test]

@@ -89,6 +89,9 @@ impl World {
         self.tell(|| format!("{} asks for {op:?}", NODES[at]));
         let Some(own) = &mut self.nodes[at].current else { return };
         own.left = own.left.saturating_sub(1);
+        if op == Op::Flush && !own.client.needs_flush() {
+            return self.blocks.iter_mut().for_each(|block| block.flushed(own.owner, now));
+        }
         own.open.insert(own.client.submit(op.clone()), (now, op.clone()));
         if let Op::Change { at: bytes, .. } = op {
             self.blocks[blocks(&bytes)].iter_mut().for_each(|b| b.write_begins(now, own.owner));
