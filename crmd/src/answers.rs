@@ -12,6 +12,7 @@ use crm_proto::local::{
     self, LinkLine, NodeLine, Reply, Request, ReversionLine, StatusReply, VotesLine,
 };
 use crm_proto::peer::FenceCall;
+use crm_quorum::takeover::State as Takeover;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -266,7 +267,11 @@ impl Daemon {
             Mode::Follower => true,
             Mode::Joining => false,
         };
-        let settled = self.adopted.nodes().all(|n| self.controller.settled(n));
+        // The other side of a diverged cluster is heard, but never reports here.
+        let has_diverged = || matches!(self.handle.standing().state, Takeover::Diverged { .. });
+        let is_voter = |node: &str| self.handle.leadership().borrow().voters.contains(node);
+        let is_foreign = |node: &str| has_diverged() && !is_voter(node);
+        let settled = self.adopted.nodes().all(|n| self.controller.settled(n) || is_foreign(n));
         known && settled && !self.controller.moving() && self.controller.plan_now().is_empty()
     }
 

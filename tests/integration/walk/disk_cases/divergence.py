@@ -92,6 +92,7 @@ def merge_rollback(o: Owner) -> None:
     need("--take" in o.do(MERGE).text, "nobody has chosen the data")
     choice = "--take ours:by-alpha --take theirs:by-beta"
     need("in use" in o.do(f"{MERGE} {choice}").text, "the data changes under its user")
+    until("beta is heard", lambda: o.status()["nodes"]["beta"]["alive"])
     o.must("crm resource stop by-beta-disks --wait")
     merge(o, choice)
     o.must("crm resource start by-beta-disks --wait")
