@@ -5,17 +5,20 @@
 use crate::block::Link;
 use crm_agents::native::{carrier, filesystem, volume};
 use crm_core::cib::{Volume, volume_of};
-use crm_core::report::VolumeStatus;
 use crm_core::report::replicas::report;
 use crm_core::status::split_key;
 use crm_core::store::{Command, State};
 use crm_membership::Handle;
-use crm_proto::block::{Reply, Request};
-use std::collections::BTreeSet;
-use std::time::Duration;
+use crm_proto::block::{Reply, Request, Usage};
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+use std::time::{Duration, Instant};
 
 /// Time between two looks. A cause counts as gone when it is so at both.
 const PAUSE: Duration = Duration::from_secs(2);
+/// The least time between two cleanups for the same device. It doubles up to [`LONGEST_WAIT`].
+const FIRST_WAIT: Duration = Duration::from_secs(30);
+const LONGEST_WAIT: Duration = Duration::from_hours(1);
 
 /// Why a resource has failed.
 #[derive(Clone, Copy)]
@@ -26,53 +29,126 @@ enum Cause<'a> {
     NoReplica(&'a str),
     /// The data plane did not answer a start of this volume.
     Unanswered(&'a str),
-    /// The device of this volume was dead or missing at this time.
-    Unreadable(&'a str, u64),
+    /// The device of this volume was dead or missing.
+    Unreadable(&'a str),
 }
 
+/// The inode of a device's node. Each promotion, and each start of the data plane, makes a new one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct DeviceId(u64);
+
+/// The volumes of the data plane here, each with its device if that looks usable.
+type Loaded = BTreeMap<String, Option<DeviceId>>;
+
+/// The last cleanup for an unreadable device. A device may look usable and stay unreadable.
+#[derive(Debug, Clone, Copy)]
+struct Attempt {
+    device: DeviceId,
+    at: Instant,
+    wait: Duration,
+}
+
+impl Attempt {
+    /// Returns the attempt that may follow the `last` one now.
+    fn after(last: Option<&Self>, device: DeviceId, now: Instant) -> Option<Self> {
+        let Some(last) = last.filter(|last| last.device == device) else {
+            return Some(Self { device, at: now, wait: FIRST_WAIT });
+        };
+        let wait = LONGEST_WAIT.min(2 * last.wait);
+        (now >= last.at + last.wait).then_some(Self { device, at: now, wait })
+    }
+}
+
+/// Runs for as long as the daemon. Each question has a loop of its own, because one may hang.
 pub(crate) async fn watch(handle: Handle) {
-    let (mut states, node) = (handle.state(), handle.name());
+    tokio::join!(watch_carriers(&handle), watch_volumes(&handle));
+}
+
+async fn watch_carriers(handle: &Handle) {
     let mut before = BTreeSet::new();
-    while states.wait_for(|state| failures(state, node).next().is_some()).await.is_ok() {
-        tokio::time::sleep(PAUSE).await;
+    while wait_for(handle, |cause| matches!(cause, Cause::NoCarrier(_))).await {
         let present = carrier::present().await.unwrap_or_else(|why| {
             tracing::warn!(why, "cannot tell whether a carrier is back");
             Vec::new()
         });
-        let loaded = loaded().await;
-        let own = |name: &str| loaded.iter().find(|status| status.name == name);
-        let state = states.borrow().clone();
-        let is_gone = |cause| match cause {
-            Cause::NoCarrier(nic) => present.iter().any(|name| name == nic),
-            Cause::NoReplica(name) => can_start(&state, name, node),
-            Cause::Unanswered(name) => own(name).is_some(),
-            // Only once for each promotion: the device may stay unreadable.
-            Cause::Unreadable(name, when_ms) => {
-                own(name).is_some_and(|it| it.primary && it.promoted_ms > Some(when_ms))
-            }
-        };
-        let back = failures(&state, node).filter(|(_, cause)| is_gone(*cause));
-        let back: BTreeSet<String> = back.map(|(id, _)| id.to_owned()).collect();
-        for resource in back.intersection(&before) {
-            tracing::info!(resource, "the cause of its failure has gone: it may run here again");
-            let (resource, node) = (Some(resource.clone()), Some(node.to_owned()));
-            if let Err(error) = handle.propose(Command::Cleanup { resource, node }).await {
-                tracing::warn!(%error, "cannot clean up the resource yet");
-            }
-        }
-        before = &back - &before;
+        let state = handle.state().borrow().clone();
+        let back = failures(&state, handle.name()).filter(|(_, cause)| {
+            matches!(cause, Cause::NoCarrier(nic) if present.iter().any(|name| name == nic))
+        });
+        clean_up(handle, back.map(|(id, _)| id.to_owned()).collect(), &mut before).await;
     }
 }
 
-/// Returns the volumes of the data plane here. There are none while it is away.
-async fn loaded() -> Vec<VolumeStatus> {
-    match Link::new().call(Request::Status { volume: None }).await {
-        Ok(Reply::Status(all)) => all,
-        other => {
-            tracing::debug!(?other, "crm-blockd has not listed its volumes");
-            Vec::new()
+async fn watch_volumes(handle: &Handle) {
+    let (mut before, mut attempts) = (BTreeSet::new(), BTreeMap::new());
+    while wait_for(handle, |cause| !matches!(cause, Cause::NoCarrier(_))).await {
+        let (loaded, now) = (loaded().await, Instant::now());
+        let (state, node) = (handle.state().borrow().clone(), handle.name());
+        // Each resource whose cause has gone, with the attempt that its cleanup would be.
+        let gone = failures(&state, node).filter_map(|(id, cause)| {
+            let attempt = match cause {
+                Cause::NoReplica(name) if can_start(&state, name, node) => None,
+                Cause::Unanswered(name) if loaded.contains_key(name) => None,
+                Cause::Unreadable(name) => {
+                    Some(Attempt::after(attempts.get(id), (*loaded.get(name)?)?, now)?)
+                }
+                Cause::NoCarrier(_) | Cause::NoReplica(_) | Cause::Unanswered(_) => return None,
+            };
+            Some((id.to_owned(), attempt))
+        });
+        let gone: BTreeMap<String, Option<Attempt>> = gone.collect();
+        let cleaned = clean_up(handle, gone.keys().cloned().collect(), &mut before).await;
+        let made = gone.into_iter().filter(|(id, _)| cleaned.contains(id));
+        attempts.extend(made.filter_map(|(id, attempt)| Some((id, attempt?))));
+    }
+}
+
+/// Waits for a failure with such a cause, and then for the next look. False: the daemon ends.
+async fn wait_for(handle: &Handle, is_watched: fn(Cause<'_>) -> bool) -> bool {
+    let has_one = |state: &State| failures(state, handle.name()).any(|(_, why)| is_watched(why));
+    let found = handle.state().wait_for(|state| has_one(state)).await.is_ok();
+    tokio::time::sleep(PAUSE).await;
+    found
+}
+
+/// Cleans up the resources whose cause is `gone` now and was so `before`. Returns them.
+async fn clean_up(
+    handle: &Handle,
+    gone: BTreeSet<String>,
+    before: &mut BTreeSet<String>,
+) -> BTreeSet<String> {
+    let mut cleaned = BTreeSet::new();
+    for id in gone.intersection(before) {
+        tracing::info!(resource = id, "the cause of its failure has gone: it may run here again");
+        let (resource, node) = (Some(id.clone()), Some(handle.name().to_owned()));
+        match handle.propose(Command::Cleanup { resource, node }).await {
+            Ok(_) => drop(cleaned.insert(id.clone())),
+            Err(error) => tracing::warn!(%error, "cannot clean up the resource yet"),
         }
     }
+    *before = &gone - before;
+    cleaned
+}
+
+/// Asks the data plane for its volumes. There are none while it is away.
+async fn loaded() -> Loaded {
+    let id = |path: Option<String>| Some(DeviceId(std::fs::symlink_metadata(path?).ok()?.ino()));
+    let used = |own: Usage| {
+        let is_usable = own.problem.is_none() && own.rival.is_none();
+        (own.volume, id(own.device.filter(|_| is_usable)))
+    };
+    let mut found = Loaded::new();
+    // With leases, the device belongs to the use and not to the replica. So that answer comes last.
+    for request in [Request::Status { volume: None }, Request::Usage { volume: None }] {
+        match Link::new().call(request).await {
+            Ok(Reply::Status(all)) => {
+                found.extend(all.into_iter().map(|it| (it.name, id(it.device))))
+            }
+            Ok(Reply::Usage(all)) => found.extend(all.into_iter().map(used)),
+            other => tracing::debug!(?other, "crm-blockd has not listed its volumes"),
+        }
+    }
+    found
 }
 
 /// Returns whether the node has its replica of a volume now, or is a client and needs none.
@@ -102,10 +178,29 @@ fn failures<'a>(state: &'a State, node: &str) -> impl Iterator<Item = (&'a str, 
         } else if filesystem::was_unreadable(failure) {
             let device = state.cib.primitive(id)?.params.get("device")?;
             let volume = state.cib.volumes.iter().find(|volume| volume.has_device(device))?;
-            Cause::Unreadable(&volume.name, failure.when_ms)
+            Cause::Unreadable(&volume.name)
         } else {
             Cause::NoCarrier(carrier::lost(failure)?)
         };
         Some((id, cause))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_same_device_is_tried_ever_more_rarely_and_a_new_one_at_once() {
+        let (start, mut last, mut seconds) = (Instant::now(), None, Vec::new());
+        for second in 0..12_000 {
+            let now = start + Duration::from_secs(second);
+            if let Some(attempt) = Attempt::after(last.as_ref(), DeviceId(1), now) {
+                last = Some(attempt);
+                seconds.push(second);
+                assert!(Attempt::after(last.as_ref(), DeviceId(2), now).is_some());
+            }
+        }
+        assert_eq!(seconds, [0, 30, 90, 210, 450, 930, 1890, 3810, 7410, 11_010]);
+    }
 }

@@ -22,7 +22,7 @@ use std::time::Instant;
 const AGAIN_MS: u8 = 100;
 
 /// How the reason begins when a start fails on a device that is dead or missing. If it is that of a
-/// volume, crmd tries again after the next promotion.
+/// volume, crmd tries again when that is back.
 const UNREADABLE: &str = "its device cannot be read: ";
 
 /// The agent.
@@ -101,7 +101,8 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
 /// Says so if a start has failed on its device. The message of mount blames the file system.
 fn explain(mut failure: Failure, wanted: &Parameters) -> Failure {
     let read = || std::fs::File::open(&wanted.device)?.read_exact(&mut [0]);
-    if wanted.device.starts_with("/dev/") && !wanted.is_bind() && read().is_err() {
+    let is_device = wanted.device.starts_with("/dev/") && !wanted.is_bind();
+    if is_device && failure.code != rc::ERR_CONFIGURED && read().is_err() {
         failure.why.insert_str(0, UNREADABLE);
     }
     failure
@@ -341,6 +342,10 @@ fn monitor(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
         std::fs::metadata(&wanted.directory)
             .map_err(|e| Failure::io(&format!("look at {}", wanted.directory.display()), &e))?;
     }
+    if !wanted.is_bind() && has_lost_device(&mount) {
+        let why = format!("the device of {} has been replaced", wanted.directory.display());
+        return Err(Failure::new(rc::ERR_GENERIC, why));
+    }
     let asked_ro = wanted.has_option("ro");
     let bad = ["ro", "emergency_ro", "shutdown"];
     let found = mount.options.iter().find(|o| bad.contains(&o.as_str()));
@@ -361,6 +366,19 @@ fn monitor(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
         write_file(context, wanted)?;
     }
     Ok(rc::OK)
+}
+
+/// Checks whether the path that was mounted leads to another device by now, as after a crash of
+/// crm-blockd. A read of that would succeed, although the mount is dead.
+fn has_lost_device(mount: &mounts::Mount) -> bool {
+    use nix::sys::stat::{major, minor};
+    use std::os::unix::fs::{FileTypeExt, MetadataExt};
+    let differs = |found: std::fs::Metadata| {
+        let number = format!("{}:{}", major(found.rdev()), minor(found.rdev()));
+        found.file_type().is_block_device() && number != mount.device
+    };
+    // Btrfs and FUSE show a number 0:N that is not that of their device.
+    !mount.device.starts_with("0:") && std::fs::metadata(&mount.source).is_ok_and(differs)
 }
 
 /// Reads the first block of the device past the page cache.

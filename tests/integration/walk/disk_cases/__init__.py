@@ -1,7 +1,7 @@
 """Ways to lose data that were once found. Each module enters its cases into the table."""
 from . import (aliases, blank_sources, comebacks, damage, deletion, devices, divergence, files,
                former_disks, former_nodes, half_copies, identity, last_copies, late_disks,
-               late_force, late_removal, late_swaps, lost_blocks, meanwhile, mishaps,
+               late_force, late_removal, late_swaps, lost_blocks, lost_devices, meanwhile, mishaps,
                missed_removal, mounts, namesakes, new_cluster, no_room, no_serial, own_writes,
                primaries, recovered, rejoined, restore, returns, reuse, rollbacks, rules,
                second_copies, small_disks, stale_disks, strangers, streams, survivors, swaps,
@@ -11,7 +11,7 @@ from .case import CASES
 __all__ = ["CASES", "aliases", "blank_sources", "comebacks", "damage", "deletion", "devices",
            "divergence", "files", "former_disks", "former_nodes", "half_copies", "identity",
            "last_copies", "late_disks", "late_force", "late_removal", "late_swaps", "lost_blocks",
-           "meanwhile", "mishaps", "missed_removal", "mounts", "namesakes", "new_cluster",
-           "no_room", "no_serial", "own_writes", "primaries", "recovered", "rejoined", "restore",
-           "returns", "reuse", "rollbacks", "rules", "second_copies", "small_disks", "stale_disks",
-           "strangers", "streams", "survivors", "swaps", "uncompared"]
+           "lost_devices", "meanwhile", "mishaps", "missed_removal", "mounts", "namesakes",
+           "new_cluster", "no_room", "no_serial", "own_writes", "primaries", "recovered",
+           "rejoined", "restore", "returns", "reuse", "rollbacks", "rules", "second_copies",
+           "small_disks", "stale_disks", "strangers", "streams", "survivors", "swaps", "uncompared"]

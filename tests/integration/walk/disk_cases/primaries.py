@@ -267,27 +267,3 @@ def worker_is_killed_in_a_demotion(o: Owner) -> None:
     need(within(15, lambda: o.do(f"test -e /proc/{worker}").code != 0), "the worker never ends")
     o.insist("crm volume demote r0")
     o.need_copies("r0", data)
-
-
-@case("own")
-def blockd_is_away_for_a_while(o: Owner) -> None:
-    """Both of its processes die, and no other node can take over. Nobody has to clean up."""
-    o.filled("r0")
-    o.manage("r0")
-    o.must("crm configure", text=f"""
-        primitive files Filesystem params device={device("r0")} directory=/mnt/r0 fstype=ext4 \\
-            op monitor interval=2s
-        colocation files-on-primary inf: files r0-disks:Master
-        order promote-first inf: r0-disks:promote files:start
-        commit
-        """)
-    o.insist("mountpoint -q /mnt/r0 && echo kept >/mnt/r0/file && sync -f /mnt/r0")
-    o.must("crm node standby beta --force --wait")
-    daemons = o.cluster.daemons("alpha")
-    supervisor = int(o.must(f"ps -o ppid= -p {daemons['keeper']}"))
-    o.cluster.signal("alpha", "STOP", [supervisor])
-    o.cluster.signal("alpha", "KILL", [daemons["keeper"], daemons["worker"]])
-    until("a failed start", lambda: "files start on alpha" in o.do("crm status").text)
-    time.sleep(5)
-    o.cluster.signal("alpha", "CONT", [supervisor])
-    need(within(40, lambda: "kept" in o.do("cat /mnt/r0/file").text), "the service stays down")

@@ -1,0 +1,90 @@
+"""Both processes of blockd die, and take the devices along. Nobody has to clean up."""
+import time
+
+from kit.cluster import device
+from kit.host import until, within
+
+from .case import case
+from .owner import ANYWHERE, Owner, need
+
+FILES = f"primitive files Filesystem params device={device('r0')} directory=/mnt/r0 fstype=ext4"
+ON_PRIMARY = """
+    colocation files-on-primary inf: files r0-disks:Master
+    order promote-first inf: r0-disks:promote files:start
+    """
+
+
+def mount(o: Owner, node: str, more: str, interval: str = "2s") -> None:
+    o.must("crm configure", text=f"{FILES} op monitor interval={interval}\n{more}\ncommit\n")
+    o.insist("mountpoint -q /mnt/r0 && echo kept >/mnt/r0/file && sync -f /mnt/r0", node)
+
+
+def mount_by_use(o: Owner, node: str, interval: str = "2s") -> None:
+    o.create("r0", ANYWHERE)
+    until("the device", lambda: o.has_device("r0", node))
+    o.must(f"mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 {device('r0')}", node)
+    mount(o, node, f"location files-home files 100: {node}", interval)
+
+
+def kill_blockd(o: Owner, node: str) -> None:
+    daemons = o.cluster.daemons(node)
+    o.cluster.signal(node, "KILL", [daemons["keeper"], daemons["worker"]])
+
+
+def keep_blockd_away(o: Owner, node: str, failure: str) -> None:
+    supervisor = int(o.must(f"ps -o ppid= -p {o.cluster.daemons(node)['keeper']}", node))
+    o.cluster.signal(node, "STOP", [supervisor])
+    kill_blockd(o, node)
+    until("a failed start", lambda: failure in o.do("crm status").text)
+    time.sleep(5)
+    o.cluster.signal(node, "CONT", [supervisor])
+
+
+def need_service(o: Owner) -> None:
+    """Reads past the cache. A write would show the kernel that a mount is dead."""
+    def is_served() -> bool:
+        read = "dd if=/mnt/r0/file iflag=direct status=none"
+        return any("kept" in o.do(read, node).text for node in o.machines.live())
+
+    need(within(60, is_served), "the service stays down")
+
+
+@case("own")
+def blockd_is_away_for_a_while(o: Owner) -> None:
+    """No other node can take over."""
+    o.filled("r0")
+    o.manage("r0")
+    mount(o, "alpha", ON_PRIMARY)
+    o.must("crm node standby beta --force --wait")
+    keep_blockd_away(o, "alpha", "files start on alpha")
+    need_service(o)
+
+
+@case("own")
+def blockd_is_away_from_a_client(o: Owner) -> None:
+    """The service may only run on a node without a replica."""
+    o.filled("r0", "--option clients=all")
+    mount(o, "gamma", f"""
+        primitive r0-disk ocf:crm:volume params volume=r0
+        ms r0-disks r0-disk meta master-max=1 clone-max=3
+        location not-on-alpha r0-disks role=Master -inf: alpha
+        location not-on-beta r0-disks role=Master -inf: beta
+        {ON_PRIMARY}""")
+    keep_blockd_away(o, "gamma", "start on gamma")
+    need_service(o)
+
+
+@case("own")
+def blockd_is_away_with_its_lease(o: Owner) -> None:
+    """The volume is promoted by its use. The other nodes try it, and may not write."""
+    mount_by_use(o, "alpha")
+    keep_blockd_away(o, "alpha", "files start on alpha")
+    need_service(o)
+
+
+@case("own")
+def blockd_is_back_before_the_monitor(o: Owner) -> None:
+    """The path leads to a new device that works, while the mount is of the old one."""
+    mount_by_use(o, "alpha", "20s")
+    kill_blockd(o, "alpha")
+    need_service(o)
