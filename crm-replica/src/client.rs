@@ -15,6 +15,9 @@ use std::ops::Range;
 pub const FLUSH_BYTES: u64 = 32 << 20;
 /// The least that a kept write counts.
 const LEAST_BYTES: u64 = 4096;
+/// What a change counts that needs a flush and is not kept: a discard, or the writes of an earlier
+/// process.
+const UNKEPT: u64 = 1;
 
 /// A request to a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,12 +108,10 @@ pub struct Client<B> {
     sent: Vec<Request<B>>,
     /// By their first byte. No two overlap.
     kept: BTreeMap<u64, Kept<B>>,
-    /// The bytes of all writes that were ever kept.
+    /// The bytes of all changes that ever needed a flush.
     counted: u64,
     /// So many of them are durable.
     flushed: u64,
-    /// A flush has succeeded. Before that, an earlier process may have left writes to flush.
-    has_flushed: bool,
     /// Repairs that are not answered yet.
     repairs: usize,
     flush_bytes: u64,
@@ -121,8 +122,7 @@ impl<B: Clone> Client<B> {
     #[must_use]
     pub fn new(flush_bytes: u64) -> Self {
         let (queue, sent, kept) = (VecDeque::new(), Vec::new(), BTreeMap::new());
-        let (last, counted, flushed, has_flushed, repairs) = Default::default();
-        Self { last, queue, sent, kept, counted, flushed, has_flushed, repairs, flush_bytes }
+        Self { last: 0, queue, sent, kept, counted: UNKEPT, flushed: 0, repairs: 0, flush_bytes }
     }
 
     fn request(&mut self, op: Op<B>, origin: Origin) -> Request<B> {
@@ -145,8 +145,8 @@ impl<B: Clone> Client<B> {
 
     /// Checks whether a flush has to go to the server. If not, it can be answered at once.
     #[must_use]
-    pub fn needs_flush(&self) -> bool {
-        !self.has_flushed || !self.is_settled()
+    pub const fn needs_flush(&self) -> bool {
+        self.flushed < self.counted
     }
 
     /// Takes back a read that is not sent, if all else is settled.
@@ -202,7 +202,7 @@ impl<B: Clone> Client<B> {
             (_, Origin::Repair | Origin::Relief) if !good => return Answered::Broken,
             (_, Origin::Repair) => self.repairs -= 1,
             (Op::Flush, _) if good => {
-                (self.flushed, self.has_flushed) = (self.flushed.max(mark), true);
+                self.flushed = self.flushed.max(mark);
                 self.kept.retain(|_, kept| kept.mark > mark);
             }
             (Op::Change { at, to, fua }, _) if good => self.keep(at, to, fua),
@@ -227,7 +227,10 @@ impl<B: Clone> Client<B> {
         }
         let bytes = match to {
             _ if durable || at.is_empty() => return,
-            Content::Discard => return,
+            Content::Discard => {
+                self.counted += UNKEPT;
+                return;
+            }
             Content::Zero => LEAST_BYTES,
             Content::Data(..) => LEAST_BYTES.max(at.end - at.start),
         };
@@ -301,15 +304,19 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_flush_and_one_after_a_write_need_the_server() {
+    fn only_the_first_flush_and_one_after_a_change_need_the_server() {
         let mut client = Client::new(FLUSH_BYTES);
-        for _ in 0..2 {
+        let discard = Op::Change { at: 0..10, to: Content::Discard, fua: false };
+        for change in [write(0..10, 2, false), discard] {
             assert!(client.needs_flush());
             carry_out(&mut client, Op::Flush);
             carry_out(&mut client, write(0..10, 1, true));
+            client.submit(Op::Read(50..60));
+            all_sent(&mut client);
             assert!(!client.needs_flush());
-            carry_out(&mut client, write(0..10, 2, false));
+            carry_out(&mut client, change);
         }
+        assert!(client.needs_flush());
     }
 
     #[test]

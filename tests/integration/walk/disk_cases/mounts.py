@@ -11,7 +11,7 @@ from .owner import ANYWHERE, PAIR, Owner, need
 
 @case("own")
 def idle_mount_outlasts_replicas(o: Owner) -> None:
-    """A client's mount is idle while all replicas are off. It outlasts a `sync` and a lost cache."""
+    """A client's mount is idle while all replicas are off. It outlasts `sync` and a lost cache."""
     o.create("r0", ANYWHERE)
     until("the device", lambda: o.has_device("r0", "gamma"))
     o.must(f"mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 {device('r0')}"
@@ -19,7 +19,7 @@ def idle_mount_outlasts_replicas(o: Owner) -> None:
     o.machines.off(*PAIR)
     # The client has not missed its server yet, so it still looks for openers, which reads.
     o.must(f"dd if={device('r0')} iflag=nocache count=0", "gamma")
-    o.machines.spawn("gamma", "sync -f /mnt")
+    o.machines.spawn("gamma", "sleep 1 && sync -f /mnt")
     # Longer than a request waits for a server.
     time.sleep(40)
     for node in PAIR:
