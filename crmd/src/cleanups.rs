@@ -6,7 +6,7 @@ use crate::block::Link;
 use crm_agents::native::{carrier, filesystem, volume};
 use crm_core::cib::{Volume, volume_of};
 use crm_core::report::replicas::report;
-use crm_core::status::split_key;
+use crm_core::status::{ExecStatus, split_key};
 use crm_core::store::{Command, State};
 use crm_membership::Handle;
 use crm_proto::block::{Reply, Request, Usage};
@@ -29,8 +29,8 @@ enum Cause<'a> {
     NoReplica(&'a str),
     /// The data plane did not answer a start of this volume.
     Unanswered(&'a str),
-    /// The device of this volume was dead or missing.
-    Unreadable(&'a str),
+    /// The device of this volume was dead or missing, had no server, or had another writer.
+    Unusable(&'a Volume),
 }
 
 /// The inode of a device's node. Each promotion, and each start of the data plane, makes a new one.
@@ -40,7 +40,7 @@ struct DeviceId(u64);
 /// The volumes of the data plane here, each with its device if that looks usable.
 type Loaded = BTreeMap<String, Option<DeviceId>>;
 
-/// The last cleanup for an unreadable device. A device may look usable and stay unreadable.
+/// The last cleanup for an unusable device. It may look usable, and fail again.
 #[derive(Debug, Clone, Copy)]
 struct Attempt {
     device: DeviceId,
@@ -89,10 +89,13 @@ async fn watch_volumes(handle: &Handle) {
             let attempt = match cause {
                 Cause::NoReplica(name) if can_start(&state, name, node) => None,
                 Cause::Unanswered(name) if loaded.contains_key(name) => None,
-                Cause::Unreadable(name) => {
-                    Some(Attempt::after(attempts.get(id), (*loaded.get(name)?)?, now)?)
+                Cause::Unusable(volume) if may_be_served(&state, volume) => {
+                    Some(Attempt::after(attempts.get(id), (*loaded.get(&volume.name)?)?, now)?)
                 }
-                Cause::NoCarrier(_) | Cause::NoReplica(_) | Cause::Unanswered(_) => return None,
+                Cause::NoCarrier(_)
+                | Cause::NoReplica(_)
+                | Cause::Unanswered(_)
+                | Cause::Unusable(_) => return None,
             };
             Some((id.to_owned(), attempt))
         });
@@ -142,13 +145,19 @@ async fn loaded() -> Loaded {
     for request in [Request::Status { volume: None }, Request::Usage { volume: None }] {
         match Link::new().call(request).await {
             Ok(Reply::Status(all)) => {
-                found.extend(all.into_iter().map(|it| (it.name, id(it.device))))
+                found.extend(all.into_iter().map(|it| (it.name, id(it.device))));
             }
             Ok(Reply::Usage(all)) => found.extend(all.into_iter().map(used)),
             other => tracing::debug!(?other, "crm-blockd has not listed its volumes"),
         }
     }
     found
+}
+
+/// Checks whether a replica could serve a volume. With `auto-promote`, its device does not tell.
+fn may_be_served(state: &State, volume: &Volume) -> bool {
+    let good = state.up_to_date(&volume.name);
+    !volume.options.auto_promote() || good.iter().any(|node| state.is_present(node))
 }
 
 /// Returns whether the node has its replica of a volume now, or is a client and needs none.
@@ -171,14 +180,21 @@ fn failures<'a>(state: &'a State, node: &str) -> impl Iterator<Item = (&'a str, 
             let own = state.cib.primitive(id)?;
             volume_of(&own.agent.to_string(), |key| own.params.get(key))
         };
+        let used = || {
+            let device = state.cib.primitive(id)?.params.get("device")?;
+            state.cib.volumes.iter().find(|volume| volume.has_device(device))
+        };
+        // Requests wait longer for a server than a start does by default.
+        let was_unserved = || {
+            (failure.op.as_str(), failure.status) == ("start", ExecStatus::Timeout)
+                && used().is_some_and(|volume| volume.options.auto_promote())
+        };
         let cause = if volume::was_undefined(failure) {
             Cause::NoReplica(managed()?)
         } else if volume::was_unanswered(failure) {
             Cause::Unanswered(managed()?)
-        } else if filesystem::was_unreadable(failure) {
-            let device = state.cib.primitive(id)?.params.get("device")?;
-            let volume = state.cib.volumes.iter().find(|volume| volume.has_device(device))?;
-            Cause::Unreadable(&volume.name)
+        } else if filesystem::was_unusable(failure) || was_unserved() {
+            Cause::Unusable(used()?)
         } else {
             Cause::NoCarrier(carrier::lost(failure)?)
         };

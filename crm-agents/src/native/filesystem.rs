@@ -9,6 +9,7 @@ use super::ext4::Superblock;
 use super::holders::LEAVE;
 use super::{
     Action, Agent, fsck, fuse2fs, holders, limited, mmp, mount_copies, mounts, nfsd_holds, param,
+    volume,
 };
 use crate::exec;
 use crm_core::status::{OpResult, rc};
@@ -24,6 +25,8 @@ const AGAIN_MS: u8 = 100;
 /// How the reason begins when a start fails on a device that is dead or missing. If it is that of a
 /// volume, crmd tries again when that is back.
 const UNREADABLE: &str = "its device cannot be read: ";
+/// The same for a volume with `auto-promote`, which can be read beside its writer.
+const TAKEN: &str = "another node writes to its volume: ";
 
 /// The agent.
 pub(super) static AGENT: Agent = Agent {
@@ -102,16 +105,20 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
 fn explain(mut failure: Failure, wanted: &Parameters) -> Failure {
     let read = || std::fs::File::open(&wanted.device)?.read_exact(&mut [0]);
     let is_device = wanted.device.starts_with("/dev/") && !wanted.is_bind();
-    if is_device && failure.code != rc::ERR_CONFIGURED && read().is_err() {
-        failure.why.insert_str(0, UNREADABLE);
+    if is_device && failure.code != rc::ERR_CONFIGURED {
+        if read().is_err() {
+            failure.why.insert_str(0, UNREADABLE);
+        } else if volume::has_rival(&wanted.device) {
+            failure.why.insert_str(0, TAKEN);
+        }
     }
     failure
 }
 
-/// Returns whether a start of this agent has failed because its device could not be read.
+/// Returns whether a start of this agent has failed because its device could not be used.
 #[must_use]
-pub fn was_unreadable(failure: &OpResult) -> bool {
-    failure.op == "start" && failure.reason.starts_with(UNREADABLE)
+pub fn was_unusable(failure: &OpResult) -> bool {
+    failure.op == "start" && [UNREADABLE, TAKEN].iter().any(|why| failure.reason.starts_with(why))
 }
 
 /// Returns whether the mount is from the wanted device, also under another name.

@@ -170,6 +170,14 @@ pub(super) fn devices() -> Vec<String> {
     [of(Request::Status { volume: None }), of(Request::Usage { volume: None })].concat()
 }
 
+/// Returns whether this is the device of a volume that another node writes to.
+pub(super) fn has_rival(device: &str) -> bool {
+    let place = |path: &str| std::fs::canonicalize(path).ok();
+    let is_it = |own: &Usage| own.device.as_deref().is_some_and(|it| place(it) == place(device));
+    let all = DaemonConnection::call(&socket_path(), Some(AWAY), &Request::Usage { volume: None });
+    matches!(all, Ok(Reply::Usage(all)) if all.iter().any(|own| own.rival.is_some() && is_it(own)))
+}
+
 /// What runs of a volume on this node.
 struct Instance {
     /// `None` on a client, and until the disk of its new replica is made. It may have a device.

@@ -5,7 +5,7 @@ from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
-from .owner import ANYWHERE, Owner, need
+from .owner import ANYWHERE, PAIR, Owner, need
 
 FILES = f"primitive files Filesystem params device={device('r0')} directory=/mnt/r0 fstype=ext4"
 ON_PRIMARY = """
@@ -31,19 +31,29 @@ def kill_blockd(o: Owner, node: str) -> None:
     o.cluster.signal(node, "KILL", [daemons["keeper"], daemons["worker"]])
 
 
-def keep_blockd_away(o: Owner, node: str, failure: str) -> None:
+def end_blockd(o: Owner, node: str) -> int:
+    """Returns the process that would start it again, which is stopped."""
     supervisor = int(o.must(f"ps -o ppid= -p {o.cluster.daemons(node)['keeper']}", node))
     o.cluster.signal(node, "STOP", [supervisor])
     kill_blockd(o, node)
-    until("a failed start", lambda: failure in o.do("crm status").text)
+    return supervisor
+
+
+def await_failure(o: Owner, failure: str) -> None:
+    need(within(60, lambda: failure in o.do("crm status").text), f"no failure of {failure}")
     time.sleep(5)
+
+
+def keep_blockd_away(o: Owner, node: str, failure: str) -> None:
+    supervisor = end_blockd(o, node)
+    await_failure(o, failure)
     o.cluster.signal(node, "CONT", [supervisor])
 
 
 def need_service(o: Owner) -> None:
     """Reads past the cache. A write would show the kernel that a mount is dead."""
     def is_served() -> bool:
-        read = "dd if=/mnt/r0/file iflag=direct status=none"
+        read = "dd if=/mnt/r0/file bs=4096 iflag=direct status=none"
         return any("kept" in o.do(read, node).text for node in o.machines.live())
 
     need(within(60, is_served), "the service stays down")
@@ -87,4 +97,29 @@ def blockd_is_back_before_the_monitor(o: Owner) -> None:
     """The path leads to a new device that works, while the mount is of the old one."""
     mount_by_use(o, "alpha", "20s")
     kill_blockd(o, "alpha")
+    need_service(o)
+
+
+@case("own")
+def node_dies_after_its_blockd(o: Owner) -> None:
+    """The other nodes have tried the file system while the first one still had its lease."""
+    mount_by_use(o, "beta")
+    end_blockd(o, "beta")
+    await_failure(o, "files start on alpha")
+    await_failure(o, "files start on gamma")
+    o.machines.off("beta")
+    need_service(o)
+
+
+@case("own")
+def blockd_is_back_without_a_server(o: Owner) -> None:
+    """It dies on all nodes, and is back on the client first. A start there runs out of time."""
+    mount_by_use(o, "gamma")
+    supervisors = {node: end_blockd(o, node) for node in (*PAIR, "gamma")}
+    await_failure(o, "files start on gamma")
+    o.must("crm resource ban files alpha && crm resource ban files beta")
+    o.cluster.signal("gamma", "CONT", [supervisors.pop("gamma")])
+    time.sleep(35)
+    for node, supervisor in supervisors.items():
+        o.cluster.signal(node, "CONT", [supervisor])
     need_service(o)
