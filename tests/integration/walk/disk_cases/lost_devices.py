@@ -39,14 +39,18 @@ def end_blockd(o: Owner, node: str) -> int:
     return supervisor
 
 
-def await_failure(o: Owner, failure: str) -> None:
-    need(within(60, lambda: failure in o.do("crm status").text), f"no failure of {failure}")
+def await_bans(o: Owner, *nodes: str) -> None:
+    def all_have_failed() -> bool:
+        said = o.do("crm status").text
+        return all(f"start on {node}" in said for node in nodes)
+
+    need(within(90, all_have_failed), f"no start fails on one of {nodes}")
     time.sleep(5)
 
 
-def keep_blockd_away(o: Owner, node: str, failure: str) -> None:
+def keep_blockd_away(o: Owner, node: str, *others: str) -> None:
     supervisor = end_blockd(o, node)
-    await_failure(o, failure)
+    await_bans(o, node, *others)
     o.cluster.signal(node, "CONT", [supervisor])
 
 
@@ -66,7 +70,7 @@ def blockd_is_away_for_a_while(o: Owner) -> None:
     o.manage("r0")
     mount(o, "alpha", ON_PRIMARY)
     o.must("crm node standby beta --force --wait")
-    keep_blockd_away(o, "alpha", "files start on alpha")
+    keep_blockd_away(o, "alpha")
     need_service(o)
 
 
@@ -80,7 +84,7 @@ def blockd_is_away_from_a_client(o: Owner) -> None:
         location not-on-alpha r0-disks role=Master -inf: alpha
         location not-on-beta r0-disks role=Master -inf: beta
         {ON_PRIMARY}""")
-    keep_blockd_away(o, "gamma", "start on gamma")
+    keep_blockd_away(o, "gamma")
     need_service(o)
 
 
@@ -88,7 +92,7 @@ def blockd_is_away_from_a_client(o: Owner) -> None:
 def blockd_is_away_with_its_lease(o: Owner) -> None:
     """The volume is promoted by its use. The other nodes try it, and may not write."""
     mount_by_use(o, "alpha")
-    keep_blockd_away(o, "alpha", "files start on alpha")
+    keep_blockd_away(o, "alpha", "beta", "gamma")
     need_service(o)
 
 
@@ -105,8 +109,7 @@ def node_dies_after_its_blockd(o: Owner) -> None:
     """The other nodes have tried the file system while the first one still had its lease."""
     mount_by_use(o, "beta")
     end_blockd(o, "beta")
-    await_failure(o, "files start on alpha")
-    await_failure(o, "files start on gamma")
+    await_bans(o, "alpha", "gamma")
     o.machines.off("beta")
     need_service(o)
 
@@ -116,7 +119,7 @@ def blockd_is_back_without_a_server(o: Owner) -> None:
     """It dies on all nodes, and is back on the client first. A start there runs out of time."""
     mount_by_use(o, "gamma")
     supervisors = {node: end_blockd(o, node) for node in (*PAIR, "gamma")}
-    await_failure(o, "files start on gamma")
+    await_bans(o, "gamma")
     o.must("crm resource ban files alpha && crm resource ban files beta")
     o.cluster.signal("gamma", "CONT", [supervisors.pop("gamma")])
     time.sleep(35)
