@@ -208,10 +208,7 @@ impl Volumes {
         }
         self.server_seen(&cluster.me, volume, out);
         if was_primary && !seen.primary && !cluster.me.has_leases(volume) {
-            // Without a demotion, its device was lost with the data plane, and so was everything on
-            // it. The configuration may have no monitor for the promoted role that would notice.
-            let reason = format!("volume {volume} lost its device with its daemon");
-            report_failure(cluster, volume, &reason, out);
+            report_lost_device(cluster, volume, out);
         }
         if seen.first {
             self.order_again(&cluster.me, volume, out);
@@ -712,6 +709,14 @@ fn report_failure(cluster: &mut Cluster, volume: &str, reason: &str, out: &mut O
         reported |= cluster.executor.promoted_failed(&cluster.me, resource, reason.to_owned(), out);
     }
     reported
+}
+
+/// Reports a resource that counts as promoted here, although its volume has no device. Without a
+/// demotion, that was lost with the data plane, and so was everything on it. The configuration may
+/// have no monitor for the promoted role that would notice.
+fn report_lost_device(cluster: &mut Cluster, volume: &str, out: &mut Outbox) {
+    let reason = format!("volume {volume} lost its device with its daemon");
+    report_failure(cluster, volume, &reason, out);
 }
 
 /// Checks whether a node says that it cannot open the disk of its replica, which so cannot connect.

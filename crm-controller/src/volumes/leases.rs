@@ -2,7 +2,7 @@
 //! while the lease names it as the server. The rules of the in-sync record hold for a server as for
 //! any primary.
 
-use super::Volumes;
+use super::{Volumes, report_lost_device};
 use crate::cluster::Cluster;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
@@ -64,7 +64,12 @@ impl Leases {
 
 impl Volumes {
     /// Takes a report of the data plane on the use of a volume.
-    pub(crate) fn used(&mut self, usage: Usage) {
+    pub(crate) fn used(&mut self, cluster: &mut Cluster, usage: Usage, out: &mut Outbox) {
+        // A new worker reports its wish or problem before it has taken the device over.
+        let has_ended = usage.device.is_none() && usage.wish.is_none() && usage.problem.is_none();
+        if has_ended && usage.auto_promote != Some(true) {
+            report_lost_device(cluster, &usage.volume, out);
+        }
         self.leases.usages.insert(usage.volume.clone(), usage);
     }
 
