@@ -161,10 +161,10 @@ impl<B: Clone> Client<B> {
         !self.queue.is_empty()
     }
 
-    /// Has what is kept made durable.
+    /// Has all answered changes made durable. Only a writer may ask for that.
     pub fn relieve(&mut self) {
         let asked = self.queue.iter().chain(&self.sent).any(|one| one.origin == Origin::Relief);
-        if !asked && !self.kept.is_empty() {
+        if !asked && self.needs_flush() {
             let request = self.request(Op::Flush, Origin::Relief);
             self.queue.insert(self.unsent_repairs(), request);
         }
@@ -317,6 +317,16 @@ mod tests {
             carry_out(&mut client, change);
         }
         assert!(client.needs_flush());
+    }
+
+    #[test]
+    fn a_relief_also_flushes_what_is_not_kept() {
+        let mut client = Client::<u8>::new(FLUSH_BYTES);
+        client.relieve();
+        let [(flush, Op::Flush)] = all_sent(&mut client)[..] else { panic!("no flush") };
+        client.answered(flush, true);
+        client.relieve();
+        assert!(client.is_settled() && !client.needs_flush());
     }
 
     #[test]

@@ -118,8 +118,8 @@ impl Attachment {
     fn on_route(&self, id: u64, route: u64) -> Option<MutexGuard<'_, State>> {
         let mut state = self.during(id)?;
         let current = state.current.as_mut()?;
-        current.route.as_ref().filter(|own| own.number == route)?;
-        if current.active.elapsed() > IDLE {
+        let writes = current.route.as_ref().filter(|own| own.number == route)?.pass.write;
+        if writes && current.active.elapsed() > IDLE {
             current.client.relieve();
         }
         Some(state)

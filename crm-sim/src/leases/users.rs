@@ -49,7 +49,9 @@ impl World {
             own.left = own.left.min(1);
         }
         if own.left == 0 && own.open.is_empty() {
-            own.client.relieve();
+            if own.tenure.wish.write {
+                own.client.relieve();
+            }
             if own.client.is_settled() {
                 let (owner, now) = (own.owner, self.now());
                 self.blocks.iter_mut().for_each(|block| block.flushed(owner, now));

@@ -16,6 +16,9 @@ def idle_mount_outlasts_replicas(o: Owner) -> None:
     until("the device", lambda: o.has_device("r0", "gamma"))
     o.must(f"mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 {device('r0')}"
            f" && mount {device('r0')} /mnt && echo a >/mnt/a && sync -f /mnt && sleep 8", "gamma")
+    # A new worker does not know what the last one has flushed.
+    o.cluster.signal("gamma", "HUP", [o.cluster.daemons("gamma")["keeper"]])
+    time.sleep(5)
     o.machines.off(*PAIR)
     # The client has not missed its server yet, so it still looks for openers, which reads.
     o.must(f"dd if={device('r0')} iflag=nocache count=0", "gamma")
