@@ -5,7 +5,7 @@ use crate::status::picture::{Picture, Tree};
 use crate::status::replicas;
 use crm_core::cib::{Volume, volume_of};
 use crm_core::report::StatusReply;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica that cannot take over from the node that is drained.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -152,6 +152,29 @@ pub(super) fn unserved<'s>(status: &'s StatusReply, without: &[&str]) -> Vec<&'s
     };
     let leased = status.state.cib.volumes.iter().filter(|volume| volume.options.has_leases());
     leased.filter(unserved).map(|volume| volume.name.as_str()).collect()
+}
+
+/// Returns the volumes without leases whose running replicas are no majority without these nodes.
+/// A replica that is stopped, as in standby, still counts among those that a majority is of.
+pub(super) fn outnumbered<'p>(picture: &'p Picture<'_>, without: &[&str]) -> Vec<&'p str> {
+    let mut many: BTreeMap<&str, &Volume> = BTreeMap::new();
+    for volume in &picture.reply.state.cib.volumes {
+        if !volume.options.has_leases() && volume.near().count() >= 3 {
+            many.insert(&volume.name, volume);
+        }
+    }
+    let prims = picture.resources.iter().flat_map(Tree::prims).filter(|_| !many.is_empty());
+    let short = prims.filter_map(|prim| {
+        let own = &prim.primitive;
+        let volume = many.get(volume_of(&own.agent.to_string(), |key| own.params.get(key))?)?;
+        let nodes = volume.near().map(|replica| replica.node.as_str());
+        let (leaving, left): (Vec<&str>, Vec<&str>) = nodes
+            .filter(|node| prim.role_on(node).is_some())
+            .partition(|node| without.contains(node));
+        let is_short = !leaving.is_empty() && left.len() <= volume.near().count() / 2;
+        is_short.then_some(volume.name.as_str())
+    });
+    short.collect()
 }
 
 /// Returns the volumes that an active resource on `node` manages, or has as its disks.

@@ -305,8 +305,10 @@ impl<'p> Safety<'p> {
             }
             reasons.push(Reason { code: Lack::Votes, text: outcome.text });
         }
+        let mut outnumbered = last_copy::outnumbered(self.picture, members);
         for node in members {
             for lacking in last_copy::lacking_in(self.picture, node, members) {
+                outnumbered.retain(|volume| *volume != lacking.volume);
                 self.withhold_scores(&mut status, &lacking.volume);
                 reasons.push(Reason {
                     code: Lack::Copies,
@@ -314,7 +316,7 @@ impl<'p> Safety<'p> {
                 });
             }
         }
-        for volume in last_copy::unserved(reply, members) {
+        for volume in last_copy::unserved(reply, members).into_iter().chain(outnumbered) {
             self.withhold_scores(&mut status, volume);
             let text = format!("volume {volume}: too few replicas are left to serve it");
             reasons.push(Reason { code: Lack::Copies, text });

@@ -267,3 +267,25 @@ def worker_is_killed_in_a_demotion(o: Owner) -> None:
     need(within(15, lambda: o.do(f"test -e /proc/{worker}").code != 0), "the worker never ends")
     o.insist("crm volume demote r0")
     o.need_copies("r0", data)
+
+
+@case("own")
+def second_standby_of_three_replicas(o: Owner) -> None:
+    """The one replica that would be left is no majority."""
+    o.filled("r0", nodes=(*PAIR, "gamma"))
+    o.must("crm configure", text="""
+        primitive r0-disk ocf:crm:volume params volume=r0
+        ms r0-disks r0-disk meta master-max=1 clone-max=3
+        location r0-home r0-disks role=Master 100: alpha
+        commit
+        """)
+    until("the promotion", lambda: o.has_device("r0", "alpha"))
+    o.rest()
+    o.must("crm safe beta")
+    o.must("crm node standby beta --wait")
+    for node in ("alpha", "gamma"):
+        code, said = o.do(f"crm safe {node}")
+        need(code and "too few replicas" in said, f"{node} is not needed: {said}")
+    need("warning" in o.do("crm node standby gamma").text, "the second standby does not warn")
+    o.must("crm node online beta gamma --wait")
+    o.insist("crm safe gamma")
