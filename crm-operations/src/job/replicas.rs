@@ -181,7 +181,12 @@ fn may_swap(
             format!("crm node standby {node} --wait && {again} && crm node online {node}")
         }
         None if report.is_some_and(|r| r.primary) => {
-            format!("on {node}: crm volume demote {name} && {again}")
+            let volume = status.state.cib.volume(name).filter(|it| it.options.has_leases());
+            let user = volume.and_then(|it| status.state.user_of(it)).unwrap_or(node);
+            match volume.is_some_and(|it| it.options.auto_promote()) {
+                true => format!("stop what uses it on {user}, then: {again}"),
+                false => format!("on {user}: crm volume demote {name} && {again}"),
+            }
         }
         Some(_) | None => return Ok(()),
     };
