@@ -70,7 +70,7 @@ impl Controller {
             Event::Peers(peers) => cluster.peers.adopt_heartbeats(peers),
             Event::DataPeers(nodes) => cluster.peers.adopt_data_peers(nodes),
             Event::Volume(seen) => self.volumes.seen(cluster, &seen, out),
-            Event::Used(usage) => self.volumes.used(cluster, *usage, out),
+            Event::Used(usage) => self.volumes.used(*usage),
             Event::MayDrop { volume, peers } => self.volumes.ask(volume, peers),
             Event::Resynced { volume, peers } => self.volumes.resynced(volume, peers),
             Event::OpEnded { call_id, result } => self.op_ended(call_id, *result),

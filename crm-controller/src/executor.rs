@@ -119,6 +119,11 @@ impl Executor {
         self.own.changing()
     }
 
+    /// Checks whether an operation of a resource is running on this node.
+    pub(crate) fn is_running(&self, resource: &str) -> bool {
+        self.own.is_running(resource)
+    }
+
     /// Returns when the next recurring monitor is due.
     pub(crate) fn deadline(&self) -> Option<u64> {
         self.own.next_due().into_iter().chain(self.remotes.next_due()).min()

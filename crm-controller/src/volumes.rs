@@ -208,7 +208,9 @@ impl Volumes {
         }
         self.server_seen(&cluster.me, volume, out);
         if was_primary && !seen.primary && !cluster.me.has_leases(volume) {
-            report_lost_device(cluster, volume, out);
+            // Without a demotion, its device was lost with the data plane, and so was everything on
+            // it. The configuration may have no monitor for the promoted role that would notice.
+            report_failure(cluster, volume, &lost_device(volume), out);
         }
         if seen.first {
             self.order_again(&cluster.me, volume, out);
@@ -331,6 +333,7 @@ impl Volumes {
         self.drop_peers(cluster, out);
         self.record_peers(cluster, out);
         self.settle_leases(cluster, out);
+        self.report_failed_uses(cluster, out);
         self.report_taken_down(cluster, out);
     }
 
@@ -711,12 +714,8 @@ fn report_failure(cluster: &mut Cluster, volume: &str, reason: &str, out: &mut O
     reported
 }
 
-/// Reports a resource that counts as promoted here, although its volume has no device. Without a
-/// demotion, that was lost with the data plane, and so was everything on it. The configuration may
-/// have no monitor for the promoted role that would notice.
-fn report_lost_device(cluster: &mut Cluster, volume: &str, out: &mut Outbox) {
-    let reason = format!("volume {volume} lost its device with its daemon");
-    report_failure(cluster, volume, &reason, out);
+fn lost_device(volume: &str) -> String {
+    format!("volume {volume} lost its device with its daemon")
 }
 
 /// Checks whether a node says that it cannot open the disk of its replica, which so cannot connect.

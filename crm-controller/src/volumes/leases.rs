@@ -2,7 +2,7 @@
 //! while the lease names it as the server. The rules of the in-sync record hold for a server as for
 //! any primary.
 
-use super::{Volumes, report_lost_device};
+use super::{Volumes, lost_device, report_failure};
 use crate::cluster::Cluster;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
@@ -29,6 +29,8 @@ const ARRIVAL_MS: u64 = 1000;
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     usages: BTreeMap<String, Usage>,
+    /// What [`failure`] says of each usage, until the resource of its volume has been looked at.
+    failures: BTreeMap<String, String>,
     /// The last proposal for each volume in this quorum.
     proposed: BTreeMap<String, Lease>,
     /// The epoch for which the role of a replica was ordered, since its last report.
@@ -43,6 +45,7 @@ impl Leases {
     pub(super) fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
         self.proposed.retain(|name, _| is_kept(name));
         self.usages.retain(|name, _| is_kept(name));
+        self.failures.retain(|name, _| is_kept(name));
     }
 
     pub(super) fn deadline(&self, now_ms: u64) -> Option<u64> {
@@ -62,15 +65,37 @@ impl Leases {
     }
 }
 
+/// Returns why a resource cannot have the volume promoted on this node.
+fn failure(usage: &Usage) -> Option<String> {
+    match (&usage.device, &usage.problem) {
+        _ if usage.auto_promote == Some(true) => None,
+        (Some(_), Some(why)) => Some(format!("volume `{}`: {why}", usage.volume)),
+        // A new worker reports its wish or problem before it has taken the device over.
+        (None, None) if usage.wish.is_none() => Some(lost_device(&usage.volume)),
+        (Some(_), None) | (None, _) => None,
+    }
+}
+
 impl Volumes {
     /// Takes a report of the data plane on the use of a volume.
-    pub(crate) fn used(&mut self, cluster: &mut Cluster, usage: Usage, out: &mut Outbox) {
-        // A new worker reports its wish or problem before it has taken the device over.
-        let has_ended = usage.device.is_none() && usage.wish.is_none() && usage.problem.is_none();
-        if has_ended && usage.auto_promote != Some(true) {
-            report_lost_device(cluster, &usage.volume, out);
+    pub(crate) fn used(&mut self, usage: Usage) {
+        let Leases { usages, failures, .. } = &mut self.leases;
+        let now = failure(&usage);
+        if usages.get(&usage.volume).and_then(failure) != now {
+            failures.remove(&usage.volume);
+            failures.extend(now.map(|reason| (usage.volume.clone(), reason)));
         }
-        self.leases.usages.insert(usage.volume.clone(), usage);
+        usages.insert(usage.volume.clone(), usage);
+    }
+
+    /// Reports each resource that counts as promoted here, although its device is gone or fails all
+    /// requests. Only a demotion ends that, and there may be no monitor for the promoted role.
+    pub(super) fn report_failed_uses(&mut self, cluster: &mut Cluster, out: &mut Outbox) {
+        self.leases.failures.retain(|volume, reason| {
+            let Cluster { me, executor, .. } = &*cluster;
+            let waits = me.managers(volume).iter().any(|resource| executor.is_running(resource));
+            !report_failure(cluster, volume, reason, out) && waits
+        });
     }
 
     /// Follows a report on a replica.
