@@ -28,3 +28,5 @@ pub mod storage;
 mod test_cluster;
 pub mod time;
 pub mod timeline;
+
+pub use record::active_on;

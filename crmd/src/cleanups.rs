@@ -3,13 +3,16 @@
 //! crm-blockd would ban a file system.
 
 use crate::block::Link;
+use crate::change::Client;
 use crm_agents::native::{carrier, filesystem, volume};
 use crm_core::cib::{Volume, volume_of};
 use crm_core::report::replicas::report;
 use crm_core::status::{ExecStatus, split_key};
 use crm_core::store::{Command, State};
 use crm_membership::Handle;
+use crm_operations::active_on;
 use crm_proto::block::{Reply, Request, Usage};
+use crm_proto::local;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
@@ -60,8 +63,8 @@ impl Attempt {
 }
 
 /// Runs for as long as the daemon. Each question has a loop of its own, because one may hang.
-pub(crate) async fn watch(handle: Handle) {
-    tokio::join!(watch_carriers(&handle), watch_volumes(&handle));
+pub(crate) async fn watch(client: Client) {
+    tokio::join!(watch_carriers(&client.handle), watch_volumes(&client));
 }
 
 async fn watch_carriers(handle: &Handle) {
@@ -79,17 +82,26 @@ async fn watch_carriers(handle: &Handle) {
     }
 }
 
-async fn watch_volumes(handle: &Handle) {
+async fn watch_volumes(client: &Client) {
+    let handle = &client.handle;
     let (mut before, mut attempts) = (BTreeSet::new(), BTreeMap::new());
     while wait_for(handle, |cause| !matches!(cause, Cause::NoCarrier(_))).await {
         let (loaded, now) = (loaded().await, Instant::now());
         let (state, node) = (handle.state().borrow().clone(), handle.name());
+        let ask = local::Request::WaitIdle { version: state.version, timeout_ms: 0 };
+        let is_idle = client.ask_daemon(ask).await == local::Reply::Waited { idle: true };
+        // With `auto-promote`, only a start shows whether the device works. It is not worth taking
+        // the resource from a node that runs it, or is about to.
+        let may_try = |id: &str, volume: &Volume| {
+            !volume.options.auto_promote()
+                || is_idle && active_on(&state, id).is_empty() && has_good_copy(&state, volume)
+        };
         // Each resource whose cause has gone, with the attempt that its cleanup would be.
         let gone = failures(&state, node).filter_map(|(id, cause)| {
             let attempt = match cause {
                 Cause::NoReplica(name) if can_start(&state, name, node) => None,
                 Cause::Unanswered(name) if loaded.contains_key(name) => None,
-                Cause::Unusable(volume) if may_be_served(&state, volume) => {
+                Cause::Unusable(volume) if may_try(id, volume) => {
                     Some(Attempt::after(attempts.get(id), (*loaded.get(&volume.name)?)?, now)?)
                 }
                 Cause::NoCarrier(_)
@@ -154,10 +166,9 @@ async fn loaded() -> Loaded {
     found
 }
 
-/// Checks whether a replica could serve a volume. With `auto-promote`, its device does not tell.
-fn may_be_served(state: &State, volume: &Volume) -> bool {
-    let good = state.up_to_date(&volume.name);
-    !volume.options.auto_promote() || good.iter().any(|node| state.is_present(node))
+/// Checks whether a node with an up-to-date replica is online.
+fn has_good_copy(state: &State, volume: &Volume) -> bool {
+    state.up_to_date(&volume.name).iter().any(|node| state.is_present(node))
 }
 
 /// Returns whether the node has its replica of a volume now, or is a client and needs none.

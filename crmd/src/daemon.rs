@@ -229,8 +229,8 @@ fn serve_queries(
 /// Starts the tasks that act on the replicated state by themselves. Returns a client for more.
 fn watch_the_log(handle: &Handle, events: &mpsc::UnboundedSender<Input>) -> Client {
     tokio::spawn(crate::trial::watch(handle.clone()));
-    tokio::spawn(crate::cleanups::watch(handle.clone()));
     let client = Client { handle: handle.clone(), events: events.clone() };
+    tokio::spawn(crate::cleanups::watch(client.clone()));
     tokio::spawn(crate::jobs::run(client.clone()));
     client
 }

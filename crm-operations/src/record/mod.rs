@@ -165,7 +165,8 @@ pub(crate) fn begin(
 }
 
 /// Returns the nodes on which a primitive is active. A lost node counts until it is fenced.
-pub(crate) fn active_on<'a>(state: &'a State, id: &str) -> Vec<&'a str> {
+#[must_use]
+pub fn active_on<'a>(state: &'a State, id: &str) -> Vec<&'a str> {
     let nodes = state.status.nodes.iter().filter(|(_, node)| {
         let numbered = node.resources.with_prefix(format!("{id}:"));
         let mut all = numbered.map(|(_, history)| history).chain(node.resources.get(id));

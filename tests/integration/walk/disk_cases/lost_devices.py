@@ -1,4 +1,4 @@
-"""Both processes of blockd die, and take the devices along. Nobody has to clean up."""
+"""A device dies with both processes of blockd, or for want of a server. Nobody has to clean up."""
 import time
 
 from kit.cluster import device
@@ -6,6 +6,7 @@ from kit.host import until, within
 
 from .case import case
 from .owner import ANYWHERE, PAIR, Owner, need
+from .primaries import bar_replication
 
 FILES = f"primitive files Filesystem params device={device('r0')} directory=/mnt/r0 fstype=ext4"
 ON_PRIMARY = """
@@ -24,6 +25,22 @@ def mount_by_use(o: Owner, node: str, interval: str = "2s") -> None:
     until("the device", lambda: o.has_device("r0", node))
     o.must(f"mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 {device('r0')}", node)
     mount(o, node, f"location files-home files 100: {node}", interval)
+
+
+def mount_on_client(o: Owner) -> None:
+    """The volume's resource has no monitor."""
+    o.filled("r0", "--option clients=all")
+    mount(o, "gamma", f"""
+        primitive r0-disk ocf:crm:volume params volume=r0
+        ms r0-disks r0-disk meta master-max=1 clone-max=3
+        location not-on-alpha r0-disks role=Master -inf: alpha
+        location not-on-beta r0-disks role=Master -inf: beta
+        {ON_PRIMARY}""")
+
+
+def bar_client(o: Owner, is_barred: bool) -> None:
+    for node in PAIR:
+        bar_replication(o, "gamma", node, is_barred)
 
 
 def kill_blockd(o: Owner, node: str) -> None:
@@ -77,13 +94,7 @@ def blockd_is_away_for_a_while(o: Owner) -> None:
 @case("own")
 def blockd_is_away_from_a_client(o: Owner) -> None:
     """The service may only run on a node without a replica."""
-    o.filled("r0", "--option clients=all")
-    mount(o, "gamma", f"""
-        primitive r0-disk ocf:crm:volume params volume=r0
-        ms r0-disks r0-disk meta master-max=1 clone-max=3
-        location not-on-alpha r0-disks role=Master -inf: alpha
-        location not-on-beta r0-disks role=Master -inf: beta
-        {ON_PRIMARY}""")
+    mount_on_client(o)
     keep_blockd_away(o, "gamma")
     need_service(o)
 
@@ -126,3 +137,34 @@ def blockd_is_back_without_a_server(o: Owner) -> None:
     for node, supervisor in supervisors.items():
         o.cluster.signal(node, "CONT", [supervisor])
     need_service(o)
+
+
+@case("own")
+def client_has_had_no_server(o: Owner) -> None:
+    """Its device fails all requests from then on, and only a demotion ends that."""
+    mount_on_client(o)
+    bar_client(o, True)
+    o.do("echo lost >/mnt/r0/other; sync /mnt/r0/other", "gamma")
+    bar_client(o, False)
+    need_service(o)
+
+
+@case("own")
+def running_service_is_not_tried_elsewhere(o: Owner) -> None:
+    """It only reads, and prefers a client that reaches no replica. That ban has to stay."""
+    o.create("r0", ANYWHERE)
+    until("the device", lambda: o.has_device("r0", "alpha"))
+    o.must(f"mkfs.ext4 -q {device('r0')}")
+    bar_client(o, True)
+    o.must("crm configure", text=f"""
+        {FILES} options=ro
+        location files-home files 100: gamma
+        location not-on-beta files -inf: beta
+        commit
+        """)
+
+    def is_mounted() -> bool:
+        return o.cluster.works("alpha", "mountpoint -q /mnt/r0")
+
+    need(within(90, is_mounted), "the service does not start on a replica")
+    need(not within(15, lambda: not is_mounted()), "the service is stopped for another attempt")
