@@ -3,7 +3,7 @@
 use crate::status::leases::is_client;
 use crate::status::picture::{Picture, Tree};
 use crate::status::replicas;
-use crm_core::cib::{Volume, volume_of};
+use crm_core::cib::{Role, Volume, volume_of};
 use crm_core::report::StatusReply;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -154,25 +154,26 @@ pub(super) fn unserved<'s>(status: &'s StatusReply, without: &[&str]) -> Vec<&'s
     leased.filter(unserved).map(|volume| volume.name.as_str()).collect()
 }
 
-/// Returns the volumes without leases whose running replicas are no majority without these nodes.
-/// A replica that is stopped, as in standby, still counts among those that a majority is of.
+/// Returns the promoted volumes whose running replicas cannot go on without these nodes. A replica
+/// that is stopped, as in standby or by a ban, still counts among those that a majority is of.
 pub(super) fn outnumbered<'p>(picture: &'p Picture<'_>, without: &[&str]) -> Vec<&'p str> {
-    let mut many: BTreeMap<&str, &Volume> = BTreeMap::new();
-    for volume in &picture.reply.state.cib.volumes {
-        if !volume.options.has_leases() && volume.near().count() >= 3 {
-            many.insert(&volume.name, volume);
-        }
-    }
-    let prims = picture.resources.iter().flat_map(Tree::prims).filter(|_| !many.is_empty());
-    let short = prims.filter_map(|prim| {
+    let state = &picture.reply.state;
+    // Otherwise the planner sees by the scores that no replica is left.
+    let matters = |volume: &&Volume| volume.near().count() >= 3 || volume.options.has_leases();
+    let volumes = state.cib.volumes.iter().filter(matters);
+    let volumes: BTreeMap<&str, &Volume> = volumes.map(|it| (it.name.as_str(), it)).collect();
+    let prims = picture.resources.iter().flat_map(Tree::prims).filter(|_| !volumes.is_empty());
+    let promoted = prims.filter(|prim| prim.active.iter().any(|(_, role)| *role == Role::Promoted));
+    let short = promoted.filter_map(|prim| {
         let own = &prim.primitive;
-        let volume = many.get(volume_of(&own.agent.to_string(), |key| own.params.get(key))?)?;
+        let volume = *volumes.get(volume_of(&own.agent.to_string(), |key| own.params.get(key))?)?;
         let nodes = volume.near().map(|replica| replica.node.as_str());
         let (leaving, left): (Vec<&str>, Vec<&str>) = nodes
             .filter(|node| prim.role_on(node).is_some())
             .partition(|node| without.contains(node));
-        let is_short = !leaving.is_empty() && left.len() <= volume.near().count() / 2;
-        is_short.then_some(volume.name.as_str())
+        let all = volume.near().count();
+        let is_short = left.is_empty() || all >= 3 && left.len() <= all / 2;
+        (is_short && !leaving.is_empty()).then_some(volume.name.as_str())
     });
     short.collect()
 }

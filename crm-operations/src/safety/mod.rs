@@ -316,7 +316,9 @@ impl<'p> Safety<'p> {
                 });
             }
         }
-        for volume in last_copy::unserved(reply, members).into_iter().chain(outnumbered) {
+        let unserved = last_copy::unserved(reply, members);
+        outnumbered.retain(|volume| !unserved.contains(volume));
+        for volume in unserved.into_iter().chain(outnumbered) {
             self.withhold_scores(&mut status, volume);
             let text = format!("volume {volume}: too few replicas are left to serve it");
             reasons.push(Reason { code: Lack::Copies, text });
