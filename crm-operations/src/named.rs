@@ -139,3 +139,12 @@ fn ties_user(cib: &Cib, constraint: &Constraint, disk: &str) -> bool {
     let is_leader = |id: &str| cib.top_of(id).is_some_and(|top| top.id() == leader);
     follower != disk || !managers(cib).into_iter().any(|(_, id)| is_leader(id))
 }
+
+/// Returns how to end the use of a volume on a node that a refusal has named.
+#[must_use]
+pub fn end_of_use(volume: &Volume) -> String {
+    match volume.options.auto_promote() {
+        true => "stop the service or guest that uses it there, or unmount it".to_owned(),
+        false => format!("unmount it there, then run there: crm volume demote {}", volume.name),
+    }
+}

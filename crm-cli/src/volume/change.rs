@@ -17,7 +17,7 @@ use crm_core::storage::Purpose;
 use crm_core::store::Decision;
 use crm_operations::admission::refused_far;
 use crm_operations::job::{acceptance, may_invalidate, may_promote};
-use crm_operations::named::manager;
+use crm_operations::named::{end_of_use, manager};
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
 use crm_proto::storage::StorageRequest;
@@ -103,7 +103,7 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str, yes: bool) -> Result<(),
     if let Some(node) = replica_reports::last_user(shell, volume)? {
         return Err(Fail::with_remedy(
             format!("`{name}` is primary on {node}"),
-            format!("unmount it there, then run there: crm volume demote {name}"),
+            end_of_use(volume),
         ));
     }
     let storage = &status.state.storage;

@@ -1,6 +1,6 @@
 //! Guards the volumes that a new configuration deletes, and the replicas that it makes far.
 
-use crate::named::{guests, managers};
+use crate::named::{end_of_use, guests, managers};
 use crate::record::{Asker, active_on, begin, unclaimed};
 use crm_core::cib::{Cib, Ports, Volume};
 use crm_core::operation::{Doomed, Relocation, Step, Task};
@@ -51,10 +51,7 @@ pub(super) fn deleted_in_use(state: &State, cib: &Cib, force: bool) -> Result<Do
                     format!("crm resource stop {top} --wait"),
                 )
             }
-            (None, Some(node)) => (
-                format!("it is primary on {node}"),
-                format!("unmount it there, then run there: crm volume demote {name}"),
-            ),
+            (None, Some(node)) => (format!("it is primary on {node}"), end_of_use(volume)),
             (None, None) => continue,
         };
         if !force {

@@ -133,10 +133,7 @@ fn unused(status: &StatusReply, volume: &Volume) -> Result<(), Refusal> {
         false => volume.replicas.iter().find(primary).map(|replica| &replica.node),
     };
     user.map_or(Ok(()), |node| {
-        let remedy = match volume.options.auto_promote() {
-            true => "stop the service or guest that uses it there, or unmount it".to_owned(),
-            false => format!("unmount it there, then run there: crm volume demote {name}"),
-        };
+        let remedy = named::end_of_use(volume);
         Err(Refusal::new(Code::InUse, format!("{name} is primary on {node}"))
             .about(name)
             .remedy(remedy))
