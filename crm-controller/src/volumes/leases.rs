@@ -94,7 +94,11 @@ impl Volumes {
         self.leases.failures.retain(|volume, reason| {
             let Cluster { me, executor, .. } = &*cluster;
             let waits = me.managers(volume).iter().any(|resource| executor.is_running(resource));
-            !report_failure(cluster, volume, reason, out) && waits
+            // A monitor may have been faster.
+            let histories = &executor.status().resources;
+            let mut own = me.managers(volume).iter().filter_map(|id| histories.get(id.as_str()));
+            let is_known = own.any(|history| history.failure.is_some());
+            !is_known && !report_failure(cluster, volume, reason, out) && waits
         });
     }
 
