@@ -106,19 +106,26 @@ fn explain(mut failure: Failure, wanted: &Parameters) -> Failure {
     let read = || std::fs::File::open(&wanted.device)?.read_exact(&mut [0]);
     let is_device = wanted.device.starts_with("/dev/") && !wanted.is_bind();
     if is_device && failure.code != rc::ERR_CONFIGURED {
-        if read().is_err() {
-            failure.why.insert_str(0, UNREADABLE);
-        } else if volume::has_rival(&wanted.device) {
+        // For a moment after a refused write, reads fail too.
+        if volume::has_rival(&wanted.device) {
             failure.why.insert_str(0, TAKEN);
+        } else if read().is_err() {
+            failure.why.insert_str(0, UNREADABLE);
         }
     }
     failure
 }
 
-/// Returns whether a start of this agent has failed because its device could not be used.
+/// Returns whether a start of this agent has failed because its device could not be read.
 #[must_use]
-pub fn was_unusable(failure: &OpResult) -> bool {
-    failure.op == "start" && [UNREADABLE, TAKEN].iter().any(|why| failure.reason.starts_with(why))
+pub fn was_unreadable(failure: &OpResult) -> bool {
+    failure.op == "start" && failure.reason.starts_with(UNREADABLE)
+}
+
+/// Returns whether a start of this agent has failed while another node wrote to its volume.
+#[must_use]
+pub fn was_taken(failure: &OpResult) -> bool {
+    failure.op == "start" && failure.reason.starts_with(TAKEN)
 }
 
 /// Returns whether the mount is from the wanted device, also under another name.

@@ -172,8 +172,9 @@ pub(super) fn devices() -> Vec<String> {
 
 /// Returns whether this is the device of a volume that another node writes to.
 pub(super) fn has_rival(device: &str) -> bool {
-    let place = |path: &str| std::fs::canonicalize(path).ok();
-    let is_it = |own: &Usage| own.device.as_deref().is_some_and(|it| place(it) == place(device));
+    let Ok(wanted) = std::fs::canonicalize(device) else { return false };
+    let is_wanted = |path: &String| std::fs::canonicalize(path).is_ok_and(|path| path == wanted);
+    let is_it = |own: &Usage| own.device.as_ref().is_some_and(is_wanted);
     let all = DaemonConnection::call(&socket_path(), Some(AWAY), &Request::Usage { volume: None });
     matches!(all, Ok(Reply::Usage(all)) if all.iter().any(|own| own.rival.is_some() && is_it(own)))
 }

@@ -105,6 +105,7 @@ def blockd_is_away_with_its_lease(o: Owner) -> None:
     mount_by_use(o, "alpha")
     keep_blockd_away(o, "alpha", "beta", "gamma")
     need_service(o)
+    need(within(20, lambda: "start on" not in o.do("crm status").text), "a node stays banned")
 
 
 @case("own")
