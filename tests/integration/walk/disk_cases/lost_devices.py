@@ -101,11 +101,10 @@ def blockd_is_away_from_a_client(o: Owner) -> None:
 
 @case("own")
 def blockd_is_away_with_its_lease(o: Owner) -> None:
-    """The volume is promoted by its use. The other nodes try it, and may not write."""
+    """The volume is promoted by its use. The other nodes try it, and get no server."""
     mount_by_use(o, "alpha")
     keep_blockd_away(o, "alpha", "beta", "gamma")
     need_service(o)
-    need(within(20, lambda: "start on" not in o.do("crm status").text), "a node stays banned")
 
 
 @case("own")
@@ -169,3 +168,18 @@ def running_service_is_not_tried_elsewhere(o: Owner) -> None:
 
     need(within(90, is_mounted), "the service does not start on a replica")
     need(not within(15, lambda: not is_mounted()), "the service is stopped for another attempt")
+
+
+@case("own")
+def bans_end_with_the_other_writer(o: Owner) -> None:
+    """The volume is still mounted by hand when its service is made."""
+    o.create("r0", ANYWHERE)
+    until("the device", lambda: o.has_device("r0", "beta"))
+    o.must(f"mkfs.ext4 -q {device('r0')} && mount {device('r0')} /mnt"
+           " && echo kept >/mnt/file && sync -f /mnt", "beta")
+    o.must("crm configure", text=f"{FILES}\nlocation not-on-beta files -inf: beta\ncommit\n")
+    await_bans(o, "alpha", "gamma")
+    need("another node writes" in o.do("crm status").text, "the status does not name the cause")
+    o.must("umount /mnt", "beta")
+    need_service(o)
+    need(within(20, lambda: "start on" not in o.do("crm status").text), "a node stays banned")
