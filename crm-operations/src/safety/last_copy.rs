@@ -4,7 +4,7 @@ use crate::status::leases::is_client;
 use crate::status::picture::{Picture, Tree};
 use crate::status::replicas;
 use crm_core::cib::{Role, Volume, volume_of};
-use crm_core::report::StatusReply;
+use crm_core::report::{DiskState, StatusReply};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica that cannot take over from the node that is drained.
@@ -120,7 +120,7 @@ pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) ->
             let own = replicas::of(status, &volume.name, name);
             !good.contains(name) && own.is_some_and(|own| !own.split_brain.is_empty())
         };
-        let helps = |name: &str| serves(name) && !is_apart(name);
+        let helps = |name: &str| serves(name) && !is_apart(name) && has_disk(status, volume, name);
         let serving: Vec<&str> = others.iter().copied().filter(|name| helps(name)).collect();
         let last = good.contains(node) && !serving.iter().any(|name| good.contains(*name));
         let replicas = volume.near().count();
@@ -144,6 +144,7 @@ pub(super) fn unserved<'s>(status: &'s StatusReply, without: &[&str]) -> Vec<&'s
         let stays = |node: &&String| {
             let line = status.nodes.get(*node).filter(|_| !without.contains(&node.as_str()));
             line.is_some_and(|line| line.online && (!line.standby || volume.options.auto_promote()))
+                && has_disk(status, volume, node)
         };
         let left = Vec::from_iter(volume.near().map(|replica| &replica.node).filter(stays));
         let (all, good) = (volume.near().count(), status.state.up_to_date(&volume.name));
@@ -169,13 +170,19 @@ pub(super) fn outnumbered<'p>(picture: &'p Picture<'_>, without: &[&str]) -> Vec
         let volume = *volumes.get(volume_of(&own.agent.to_string(), |key| own.params.get(key))?)?;
         let nodes = volume.near().map(|replica| replica.node.as_str());
         let (leaving, left): (Vec<&str>, Vec<&str>) = nodes
-            .filter(|node| prim.role_on(node).is_some())
+            .filter(|node| prim.role_on(node).is_some() && has_disk(picture.reply, volume, node))
             .partition(|node| without.contains(node));
         let all = volume.near().count();
         let is_short = left.is_empty() || all >= 3 && left.len() <= all / 2;
         (is_short && !leaving.is_empty()).then_some(volume.name.as_str())
     });
     short.collect()
+}
+
+/// Checks that no failure of a replica's disk is known. Without its disk it does not connect.
+fn has_disk(status: &StatusReply, volume: &Volume, node: &str) -> bool {
+    let own = replicas::of(status, &volume.name, node);
+    own.is_none_or(|own| own.disk != DiskState::Diskless || own.problem.is_none())
 }
 
 /// Returns the volumes that an active resource on `node` manages, or has as its disks.

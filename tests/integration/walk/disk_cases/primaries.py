@@ -269,9 +269,7 @@ def worker_is_killed_in_a_demotion(o: Owner) -> None:
     o.need_copies("r0", data)
 
 
-@case("own")
-def second_standby_of_three_replicas(o: Owner) -> None:
-    """The one replica that would be left is no majority."""
+def serve_three_replicas(o: Owner) -> None:
     o.filled("r0", nodes=(*PAIR, "gamma"))
     o.must("crm configure", text="""
         primitive r0-disk ocf:crm:volume params volume=r0
@@ -282,6 +280,25 @@ def second_standby_of_three_replicas(o: Owner) -> None:
     until("the promotion", lambda: o.has_device("r0", "alpha"))
     o.rest()
     o.must("crm safe beta")
+
+
+@case("own", only="directory")
+def standby_beside_a_failed_disk(o: Owner) -> None:
+    """Of three replicas, the one with a failed disk adds nothing to a majority."""
+    serve_three_replicas(o)
+    o.must("xfs_io -x -c shutdown /data", "gamma")
+    write(o, "r0", "alpha")
+    until("the failure", lambda: "volume r0: gamma:" in o.do("crm status --check").text)
+    for line in ("crm safe alpha", "crm safe beta", "crm node standby beta"):
+        need(o.do(line).code, f"`{line}` sees no harm")
+    o.must("crm safe gamma && crm node standby gamma --wait")
+    write(o, "r0", "alpha")
+
+
+@case("own")
+def second_standby_of_three_replicas(o: Owner) -> None:
+    """The one replica that would be left is no majority."""
+    serve_three_replicas(o)
     o.must("crm node standby beta --wait")
     for node in ("alpha", "gamma"):
         code, said = o.do(f"crm safe {node}")
