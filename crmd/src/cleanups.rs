@@ -32,35 +32,16 @@ enum Cause<'a> {
     NoReplica(&'a str),
     /// The data plane did not answer a start of this volume.
     Unanswered(&'a str),
-    /// The device of this volume could not be used.
-    Unusable(&'a Volume, Trouble),
-}
-
-/// What a start has found at a device.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Trouble {
-    /// It was dead or missing.
-    Dead,
-    /// It could be read, but another node wrote to the volume.
-    Taken,
-    /// It did not answer. Requests wait longer for a server than a start does by default.
-    Silent,
+    /// The device of this volume was dead or missing, had no server, or had another writer.
+    Unusable(&'a Volume),
 }
 
 /// The inode of a device's node. Each promotion, and each start of the data plane, makes a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct DeviceId(u64);
 
-/// A device of which no failure is known.
-#[derive(Debug, Clone, Copy)]
-struct Device {
-    id: DeviceId,
-    /// Another node writes to the volume.
-    has_rival: bool,
-}
-
-/// The volumes of the data plane here, each with its device.
-type Loaded = BTreeMap<String, Option<Device>>;
+/// The volumes of the data plane here, each with its device if that looks usable.
+type Loaded = BTreeMap<String, Option<DeviceId>>;
 
 /// The last cleanup for an unusable device. It may look usable, and fail again.
 #[derive(Debug, Clone, Copy)]
@@ -103,35 +84,30 @@ async fn watch_carriers(handle: &Handle) {
 
 async fn watch_volumes(client: &Client) {
     let handle = &client.handle;
-    let (mut before, mut attempts) = (BTreeSet::new(), BTreeMap::<String, Attempt>::new());
+    let (mut before, mut attempts) = (BTreeSet::new(), BTreeMap::new());
     while wait_for(handle, |cause| !matches!(cause, Cause::NoCarrier(_))).await {
         let (loaded, now) = (loaded().await, Instant::now());
         let (state, node) = (handle.state().borrow().clone(), handle.name());
         let ask = local::Request::WaitIdle { version: state.version, timeout_ms: 0 };
         let is_idle = client.ask_daemon(ask).await == local::Reply::Waited { idle: true };
-        let retry = |id: &str, volume: &Volume, trouble| {
-            let (device, last) = ((*loaded.get(&volume.name)?)?, attempts.get(id));
-            let attempt = Attempt::after(last, device.id, now)?;
-            let runs_elsewhere = active_on(&state, id).iter().any(|other| *other != node);
-            let is_likely = match trouble {
-                Trouble::Dead => last.is_none_or(|last| last.device != device.id),
-                Trouble::Taken => true,
-                Trouble::Silent => false,
-            };
-            // With `auto-promote`, only a start shows whether the device works. An unlikely one is
-            // not worth taking the resource from a node that runs it, or is about to.
-            let is_due = !volume.options.auto_promote()
-                || has_good_copy(&state, volume) && (is_likely || is_idle && !runs_elsewhere);
-            // A move stops the resource first, if that is the other writer.
-            (is_due && (!device.has_rival || runs_elsewhere)).then_some(attempt)
+        // With `auto-promote`, only a start shows whether the device works. It is not worth taking
+        // the resource from a node that runs it, or is about to.
+        let may_try = |id: &str, volume: &Volume| {
+            !volume.options.auto_promote()
+                || is_idle && active_on(&state, id).is_empty() && has_good_copy(&state, volume)
         };
         // Each resource whose cause has gone, with the attempt that its cleanup would be.
         let gone = failures(&state, node).filter_map(|(id, cause)| {
             let attempt = match cause {
                 Cause::NoReplica(name) if can_start(&state, name, node) => None,
                 Cause::Unanswered(name) if loaded.contains_key(name) => None,
-                Cause::Unusable(volume, trouble) => Some(retry(id, volume, trouble)?),
-                Cause::NoCarrier(_) | Cause::NoReplica(_) | Cause::Unanswered(_) => return None,
+                Cause::Unusable(volume) if may_try(id, volume) => {
+                    Some(Attempt::after(attempts.get(id), (*loaded.get(&volume.name)?)?, now)?)
+                }
+                Cause::NoCarrier(_)
+                | Cause::NoReplica(_)
+                | Cause::Unanswered(_)
+                | Cause::Unusable(_) => return None,
             };
             Some((id.to_owned(), attempt))
         });
@@ -171,18 +147,17 @@ async fn clean_up(
 
 /// Asks the data plane for its volumes. There are none while it is away.
 async fn loaded() -> Loaded {
-    let device = |path: Option<String>, has_rival| {
-        Some(Device { id: DeviceId(std::fs::symlink_metadata(path?).ok()?.ino()), has_rival })
-    };
+    let id = |path: Option<String>| Some(DeviceId(std::fs::symlink_metadata(path?).ok()?.ino()));
     let used = |own: Usage| {
-        (own.volume, device(own.device.filter(|_| own.problem.is_none()), own.rival.is_some()))
+        let is_usable = own.problem.is_none() && own.rival.is_none();
+        (own.volume, id(own.device.filter(|_| is_usable)))
     };
     let mut found = Loaded::new();
     // With leases, the device belongs to the use and not to the replica. So that answer comes last.
     for request in [Request::Status { volume: None }, Request::Usage { volume: None }] {
         match Link::new().call(request).await {
             Ok(Reply::Status(all)) => {
-                found.extend(all.into_iter().map(|it| (it.name, device(it.device, false))));
+                found.extend(all.into_iter().map(|it| (it.name, id(it.device))));
             }
             Ok(Reply::Usage(all)) => found.extend(all.into_iter().map(used)),
             other => tracing::debug!(?other, "crm-blockd has not listed its volumes"),
@@ -220,6 +195,7 @@ fn failures<'a>(state: &'a State, node: &str) -> impl Iterator<Item = (&'a str, 
             let device = state.cib.primitive(id)?.params.get("device")?;
             state.cib.volumes.iter().find(|volume| volume.has_device(device))
         };
+        // Requests wait longer for a server than a start does by default.
         let was_unserved = || {
             (failure.op.as_str(), failure.status) == ("start", ExecStatus::Timeout)
                 && used().is_some_and(|volume| volume.options.auto_promote())
@@ -228,12 +204,8 @@ fn failures<'a>(state: &'a State, node: &str) -> impl Iterator<Item = (&'a str, 
             Cause::NoReplica(managed()?)
         } else if volume::was_unanswered(failure) {
             Cause::Unanswered(managed()?)
-        } else if filesystem::was_unreadable(failure) {
-            Cause::Unusable(used()?, Trouble::Dead)
-        } else if filesystem::was_taken(failure) {
-            Cause::Unusable(used()?, Trouble::Taken)
-        } else if was_unserved() {
-            Cause::Unusable(used()?, Trouble::Silent)
+        } else if filesystem::was_unusable(failure) || was_unserved() {
+            Cause::Unusable(used()?)
         } else {
             Cause::NoCarrier(carrier::lost(failure)?)
         };

@@ -116,16 +116,10 @@ fn explain(mut failure: Failure, wanted: &Parameters) -> Failure {
     failure
 }
 
-/// Returns whether a start of this agent has failed because its device could not be read.
+/// Returns whether a start of this agent has failed because its device could not be used.
 #[must_use]
-pub fn was_unreadable(failure: &OpResult) -> bool {
-    failure.op == "start" && failure.reason.starts_with(UNREADABLE)
-}
-
-/// Returns whether a start of this agent has failed while another node wrote to its volume.
-#[must_use]
-pub fn was_taken(failure: &OpResult) -> bool {
-    failure.op == "start" && failure.reason.starts_with(TAKEN)
+pub fn was_unusable(failure: &OpResult) -> bool {
+    failure.op == "start" && [UNREADABLE, TAKEN].iter().any(|why| failure.reason.starts_with(why))
 }
 
 /// Returns whether the mount is from the wanted device, also under another name.

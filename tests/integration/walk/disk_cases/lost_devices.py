@@ -149,29 +149,52 @@ def client_has_had_no_server(o: Owner) -> None:
     need_service(o)
 
 
-@case("own")
-def running_service_is_not_tried_elsewhere(o: Owner) -> None:
-    """It only reads, and prefers a client that reaches no replica. That ban has to stay."""
+def need_mount_to_stay(o: Owner) -> None:
+    def is_mounted() -> bool:
+        return o.cluster.works("alpha", "mountpoint -q /mnt/r0")
+
+    need(within(90, is_mounted), "the service does not start on alpha")
+    need(not within(15, lambda: not is_mounted()), "the service is stopped for another attempt")
+
+
+def prefer_barred_client(o: Owner, start: str) -> None:
     o.create("r0", ANYWHERE)
     until("the device", lambda: o.has_device("r0", "alpha"))
     o.must(f"mkfs.ext4 -q {device('r0')}")
     bar_client(o, True)
     o.must("crm configure", text=f"""
-        {FILES} options=ro
+        {FILES} options=ro {start}
         location files-home files 100: gamma
         location not-on-beta files -inf: beta
         commit
         """)
-
-    def is_mounted() -> bool:
-        return o.cluster.works("alpha", "mountpoint -q /mnt/r0")
-
-    need(within(90, is_mounted), "the service does not start on a replica")
-    need(not within(15, lambda: not is_mounted()), "the service is stopped for another attempt")
+    need_mount_to_stay(o)
 
 
 @case("own")
-def bans_end_with_the_other_writer(o: Owner) -> None:
+def ban_stays_after_a_timeout(o: Owner) -> None:
+    """The service only reads, and prefers a client that reaches no replica."""
+    prefer_barred_client(o, "")
+
+
+@case("own")
+def ban_stays_after_an_error(o: Owner) -> None:
+    """The same, but the start waits until its requests fail."""
+    prefer_barred_client(o, "op start timeout=90s")
+
+
+@case("own")
+def ban_stays_beside_an_opener(o: Owner) -> None:
+    """The service prefers beta, but a program on alpha keeps the right to write."""
+    mount_by_use(o, "alpha")
+    o.machines.spawn("alpha", f"exec sleep 600 <{device('r0')}")
+    o.must("crm configure location files-better files 200: beta")
+    until("a failed start", lambda: "start on beta" in o.do("crm status").text)
+    need_mount_to_stay(o)
+
+
+@case("own")
+def service_starts_after_the_other_writer(o: Owner) -> None:
     """The volume is still mounted by hand when its service is made."""
     o.create("r0", ANYWHERE)
     until("the device", lambda: o.has_device("r0", "beta"))
@@ -182,4 +205,3 @@ def bans_end_with_the_other_writer(o: Owner) -> None:
     need("another node writes" in o.do("crm status").text, "the status does not name the cause")
     o.must("umount /mnt", "beta")
     need_service(o)
-    need(within(20, lambda: "start on" not in o.do("crm status").text), "a node stays banned")
