@@ -176,8 +176,15 @@ fn may_swap(
     let alive = status.nodes.get(node).is_some_and(|line| line.alive);
     let report = of(status, name, node).filter(|r| alive && r.disk != DiskState::Diskless);
     let again = format!("crm volume replace {name} {node} --with {node}:{disk}");
+    let runs_here = |id: &str| {
+        let nodes = active_on(&status.state, id);
+        // It counts for the others as soon as it is up, and its start may go on for seconds.
+        let is_up = report.as_ref().is_some_and(|r| r.path.is_some());
+        nodes.contains(&node.as_str())
+            || is_up && !nodes.is_empty() && !status.state.in_standby(node)
+    };
     let remedy = match named::manager(&status.state.cib, name) {
-        Some(id) if report.is_some() && active_on(&status.state, id).contains(&node.as_str()) => {
+        Some(id) if report.is_some() && runs_here(id) => {
             format!("crm node standby {node} --wait && {again} && crm node online {node}")
         }
         None if report.is_some_and(|r| r.primary) => {

@@ -306,3 +306,15 @@ def second_standby_of_three_replicas(o: Owner) -> None:
     need("warning" in o.do("crm node standby gamma").text, "the second standby does not warn")
     o.must("crm node online beta gamma --wait")
     o.insist("crm safe gamma")
+
+
+@case("own")
+def replace_while_a_replica_starts(o: Owner) -> None:
+    """Its start waits for a peer in standby. The primary needs it for a majority already."""
+    serve_three_replicas(o)
+    o.must("crm volume remove-replica r0 gamma && crm node standby beta --wait")
+    o.must("crm volume add-replica r0 gamma:@main")
+    until("gamma is in sync", lambda: "gamma" in st.in_sync(o.status(), "r0"))
+    code, said = o.do("crm volume replace r0 gamma --with gamma:@main")
+    need(code and "in use on gamma" in said, f"it is not refused: {said}")
+    write(o, "r0", "alpha")
