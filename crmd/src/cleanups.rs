@@ -84,17 +84,22 @@ async fn watch_carriers(handle: &Handle) {
 
 async fn watch_volumes(client: &Client) {
     let handle = &client.handle;
-    let (mut before, mut attempts) = (BTreeSet::new(), BTreeMap::new());
+    let mut before = BTreeSet::new();
+    let mut attempts = BTreeMap::new();
     while wait_for(handle, |cause| !matches!(cause, Cause::NoCarrier(_))).await {
-        let (loaded, now) = (loaded().await, Instant::now());
-        let (state, node) = (handle.state().borrow().clone(), handle.name());
+        let loaded = loaded().await;
+        let now = Instant::now();
+        let state = handle.state().borrow().clone();
+        let node = handle.name();
         let ask = local::Request::WaitIdle { version: state.version, timeout_ms: 0 };
         let is_idle = client.ask_daemon(ask).await == local::Reply::Waited { idle: true };
         // With `auto-promote`, only a start shows whether the device works. It is not worth taking
         // the resource from a node that runs it, or is about to.
         let may_try = |id: &str, volume: &Volume| {
             !volume.options.auto_promote()
-                || is_idle && active_on(&state, id).is_empty() && has_good_copy(&state, volume)
+                || is_idle
+                    && active_on(&state, id).is_empty()
+                    && good_copy_is_online(&state, volume)
         };
         // Each resource whose cause has gone, with the attempt that its cleanup would be.
         let gone = failures(&state, node).filter_map(|(id, cause)| {
@@ -167,7 +172,7 @@ async fn loaded() -> Loaded {
 }
 
 /// Checks whether a node with an up-to-date replica is online.
-fn has_good_copy(state: &State, volume: &Volume) -> bool {
+fn good_copy_is_online(state: &State, volume: &Volume) -> bool {
     state.up_to_date(&volume.name).iter().any(|node| state.is_present(node))
 }
 
