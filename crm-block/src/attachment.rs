@@ -5,7 +5,7 @@ use crate::front::{Buffer, Completion, Front, Io, Target};
 use crate::keeper::KeeperHandle;
 use crate::loops::Handle;
 use crate::peers::Peers;
-use crate::peers::line::Bell;
+use crate::peers::line::{Bell, Boot};
 use crate::store::{Places, random};
 use crate::volume::Bus;
 use crm_proto::block::lease::{Pass, Right, Share, Standing, Tenure, Wish};
@@ -58,6 +58,10 @@ pub(crate) struct Note {
     /// When that ends at the latest, as time since the boot.
     #[serde(default)]
     expects_until: Duration,
+    /// A server on another node has answered writes in this boot, which may not be flushed. The next
+    /// worker cannot repeat them.
+    #[serde(default)]
+    unflushed: Option<Boot>,
 }
 
 impl Note {
@@ -98,6 +102,8 @@ struct Use {
     trouble: Option<String>,
     /// Wakes the thread that keeps the connection.
     bell: Arc<Bell>,
+    /// [`Note::unflushed`] of the last worker, until a server is reached.
+    inherited: Option<Boot>,
 }
 
 /// A connection to the server.
@@ -106,6 +112,8 @@ struct Route {
     number: u64,
     pass: Pass,
     way: Way,
+    /// That of a server on another node.
+    boot: Option<Boot>,
 }
 
 /// How requests reach the server.
@@ -148,7 +156,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Use {
-    fn new() -> io::Result<Self> {
+    fn new(inherited: Option<Boot>) -> io::Result<Self> {
         Ok(Self {
             client: Client::new(FLUSH_BYTES),
             completions: FnvHashMap::default(),
@@ -160,6 +168,7 @@ impl Use {
             route: None,
             trouble: None,
             bell: Arc::new(Bell::new()?),
+            inherited,
         })
     }
 
@@ -272,8 +281,8 @@ impl State {
 impl Attachment {
     /// Starts with the first definition.
     pub(crate) fn new(spec: proto::Attachment, around: Surroundings) -> io::Result<Arc<Self>> {
-        let (up, tenure, failed, expects, expects_until) = Default::default();
-        Self::resume(Note { spec, up, tenure, failed, expects, expects_until }, around)
+        let (up, tenure, failed, expects, expects_until, unflushed) = Default::default();
+        Self::resume(Note { spec, up, tenure, failed, expects, expects_until, unflushed }, around)
     }
 
     /// Goes on where the last worker was.
@@ -397,6 +406,7 @@ impl Attachment {
                 current.stuck.get_or_insert_with(Instant::now);
             }
         }
+        self.note_unflushed(&mut state);
         let usage = self.usage_in(&state);
         if !state.detached && state.reported.as_ref() != Some(&usage) {
             state.reported = Some(usage.clone());
@@ -434,9 +444,24 @@ impl Attachment {
         }
     }
 
+    /// Stores which server has the writes that are not flushed.
+    fn note_unflushed(&self, state: &mut State) {
+        let Some(current) = state.current.as_ref().filter(|own| own.inherited.is_none()) else {
+            return;
+        };
+        let holder = match &current.route {
+            _ if !current.client.keeps_writes() => None,
+            Some(route) if current.client.is_repaired() => route.boot,
+            Some(_) | None => return,
+        };
+        if std::mem::replace(&mut state.note.unflushed, holder) != holder {
+            self.store(state);
+        }
+    }
+
     /// Begins a use, with its threads.
     fn begin(&self, state: &mut State, tenure: Tenure) -> io::Result<()> {
-        let (current, id) = (Use::new()?, tenure.wish.id);
+        let (current, id) = (Use::new(state.note.unflushed)?, tenure.wish.id);
         let own = self.this.upgrade().ok_or_else(|| io::Error::other("the volume is detached"))?;
         if state.note.spec.auto_promote {
             let own = Arc::clone(&own);
@@ -451,7 +476,7 @@ impl Attachment {
     /// Ends the use. No request may be open.
     fn end(&self, mut state: MutexGuard<'_, State>) {
         state.current.take().iter().for_each(Use::wake);
-        (state.note.tenure, state.note.failed) = (None, None);
+        (state.note.tenure, state.note.failed, state.note.unflushed) = (None, None, None);
         self.store(&state);
         self.settle(state);
     }
@@ -477,6 +502,10 @@ impl Attachment {
         if outcome == Answered::Broken {
             self.fail(&mut state, "answered writes could not be made durable".to_owned());
             return self.settle(state);
+        }
+        // A flush leaves the note for a quiet moment, or a database would store it all the time.
+        if current.client.keeps_writes() {
+            self.note_unflushed(&mut state);
         }
         drop(state);
         done.into_iter().zip([result]).for_each(|(done, result)| done(result));

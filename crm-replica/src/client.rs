@@ -149,6 +149,18 @@ impl<B: Clone> Client<B> {
         self.flushed < self.counted
     }
 
+    /// Checks whether answered writes are not durable yet.
+    #[must_use]
+    pub fn keeps_writes(&self) -> bool {
+        !self.kept.is_empty()
+    }
+
+    /// Checks whether the present server has all that is kept.
+    #[must_use]
+    pub const fn is_repaired(&self) -> bool {
+        self.repairs == 0
+    }
+
     /// Takes back a read that is not sent, if all else is settled.
     pub fn withdraw_only_read(&mut self) -> Option<RequestId> {
         let is_alone = self.queue.len() == 1 && self.sent.is_empty() && self.kept.is_empty();

@@ -2,7 +2,7 @@
 
 use super::{Attachment, Route, State, Use, Way};
 use crate::loops::Lane;
-use crate::peers::line::{Bell, Frame, Hello, Line, Party};
+use crate::peers::line::{Bell, Boot, Frame, Hello, Line, Party};
 use crm_proto::block::lease::{Pass, Right};
 use crm_replica::RequestId;
 use std::io;
@@ -78,7 +78,7 @@ impl Attachment {
         let server = spec.lease.server.as_ref().map_or(&spec.me, |server| &server.node);
         if *server == spec.me {
             let guest = self.host.admit(&spec.me, spec.day0, pass)?;
-            let Some(route) = self.open_route(id, pass, Way::Here(Arc::clone(&guest))) else {
+            let Some(route) = self.open_route(id, pass, Way::Here(Arc::clone(&guest)), None) else {
                 return Ok(());
             };
             while let Some(state) = self.on_route(id, route).filter(|_| guest.is_welcome()) {
@@ -93,21 +93,28 @@ impl Attachment {
             Some(_) | None => self.around.peers.call_server(&spec.me, server, addresses)?,
         };
         line.send(Frame::Hello(Hello { volume: spec.volume.clone(), day0: spec.day0, pass }))?;
-        let Frame::Welcome = line.first(bell)? else {
+        let Frame::Welcome(boot) = line.first(bell)? else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         let handle = Lane::of(&self.name).handle()?;
-        let route = self.open_route(id, pass, Way::Line(handle.clone()));
+        let route = self.open_route(id, pass, Way::Line(handle.clone()), boot);
         let Some((route, own)) = route.zip(self.this.upgrade()) else { return Ok(()) };
         line.run(&handle, User { own, id, route })
     }
 
     /// Returns the number of a new route, unless its pass has ended meanwhile.
-    fn open_route(&self, id: u64, pass: Pass, way: Way) -> Option<u64> {
+    fn open_route(&self, id: u64, pass: Pass, way: Way, boot: Option<Boot>) -> Option<u64> {
         let mut state = self.during(id).filter(|state| state.pass() == Some(pass))?;
         state.routes += 1;
         let (number, current) = (state.routes, state.current.as_mut()?);
-        current.route = Some(Route { number, pass, way });
+        // The same server has just flushed those writes. Another one may never have had them.
+        if current.inherited.take().is_some_and(|holder| Some(holder) != boot) {
+            let why = "unflushed writes may be lost: crm-blockd was restarted here, and their server has gone";
+            self.fail(&mut state, why.to_owned());
+            self.settle(state);
+            return None;
+        }
+        current.route = Some(Route { number, pass, way, boot });
         // A server that takes the call and then cannot serve must not end the wait.
         current.stuck.take_if(|_| current.completions.is_empty());
         self.settle(state);
@@ -121,6 +128,7 @@ impl Attachment {
         let writes = current.route.as_ref().filter(|own| own.number == route)?.pass.write;
         if writes && current.active.elapsed() > IDLE {
             current.client.relieve();
+            self.note_unflushed(&mut state);
         }
         Some(state)
     }
@@ -159,7 +167,7 @@ impl Party for User {
         let (id, result) = match frame {
             Frame::Done(id, data) => (id, Ok(data)),
             Frame::Failed(id) => (id, Err(io::Error::other("the disks of the volume have failed"))),
-            Frame::Hello(_) | Frame::Welcome | Frame::Request(..) => {
+            Frame::Hello(_) | Frame::Welcome(_) | Frame::Request(..) => {
                 return Err(io::ErrorKind::InvalidData.into());
             }
         };

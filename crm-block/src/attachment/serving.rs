@@ -3,7 +3,7 @@
 use super::Attachment;
 use super::host::Guest;
 use crate::loops::{Lane, Mailbox};
-use crate::peers::line::{Frame, Hello, Line, Party};
+use crate::peers::line::{Boot, Frame, Hello, Line, Party};
 use std::io;
 use std::sync::Arc;
 
@@ -12,11 +12,12 @@ impl Attachment {
     pub(crate) fn serve(&self, node: &str, hello: &Hello, mut line: Line) -> io::Result<()> {
         crate::front::mark_io_thread();
         let answers = Mailbox::new(Lane::of(&self.name))?;
+        let welcome = Frame::Welcome(Some(Boot::own()?));
         let guest = self.host.admit(node, hello.day0, hello.pass)?;
         self.settle(self.lock());
         let handle = answers.handle.clone();
         let server = Server { guest: Arc::clone(&guest), answers, ready: Vec::new() };
-        let outcome = line.send(Frame::Welcome).and_then(|()| line.run(&handle, server));
+        let outcome = line.send(welcome).and_then(|()| line.run(&handle, server));
         guest.leave();
         self.settle(self.lock());
         outcome

@@ -15,12 +15,15 @@ use crm_proto::block::lease::Pass;
 use crm_replica::RequestId;
 use crm_replica::bitmap::{index, number};
 use crm_replica::client::{Content, Op};
+use fnv::FnvBuildHasher;
 use nix::poll::{PollFd, PollFlags, poll};
 use rustix::event::{EventfdFlags, eventfd};
 use rustls::Connection;
 use serde::{Deserialize, Serialize};
+use std::hash::BuildHasher;
 use std::io::{self, ErrorKind};
 use std::net::TcpStream;
+use std::num::NonZeroU64;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,11 +56,24 @@ pub(crate) struct Hello {
     pub(crate) pass: Pass,
 }
 
+/// Tells one boot of a server from all others. Until that ends, its answered writes are not lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Boot(NonZeroU64);
+
+impl Boot {
+    /// Returns that of this machine.
+    pub(crate) fn own() -> io::Result<Self> {
+        let hash = FnvBuildHasher::default().hash_one(crm_host::boot_id()?);
+        Ok(Self(NonZeroU64::MIN | hash))
+    }
+}
+
 /// A server that cannot serve says nothing, and hangs up.
 #[derive(Debug)]
 pub(crate) enum Frame {
     Hello(Hello),
-    Welcome,
+    /// The boot is in the tag. Earlier builds leave that zero.
+    Welcome(Option<Boot>),
     Request(RequestId, Op<Buffer>),
     /// A request has succeeded. A read has its data.
     Done(RequestId, Option<Buffer>),
@@ -144,7 +160,7 @@ fn decode(head: &[u8; HEAD], data: AlignedBuf) -> io::Result<Option<Frame>> {
     let change = |to| Frame::Request(id, Op::Change { at: at.clone(), to, fua });
     Ok(Some(match head[0] {
         HELLO => Frame::Hello(serde_json::from_slice(&data)?),
-        WELCOME => Frame::Welcome,
+        WELCOME => Frame::Welcome(NonZeroU64::new(id.0).map(Boot)),
         BEAT => return Ok(None),
         READ => Frame::Request(id, Op::Read(at)),
         WRITE => change(Content::Data(Arc::new(data), start)),
@@ -182,7 +198,9 @@ impl Line {
                 let text = AlignedBuf::from_slice(&serde_json::to_vec(&hello)?);
                 (HELLO, false, RequestId(0), whole(Arc::new(text)))
             }
-            Frame::Welcome => (WELCOME, false, RequestId(0), (0..0, None)),
+            Frame::Welcome(boot) => {
+                (WELCOME, false, RequestId(boot.map_or(0, |it| it.0.get())), (0..0, None))
+            }
             Frame::Request(id, Op::Read(at)) => (READ, false, id, (at, None)),
             Frame::Request(id, Op::Flush) => (FLUSH, false, id, (0..0, None)),
             Frame::Request(id, Op::Change { at, to, fua }) => match to {
