@@ -720,9 +720,7 @@ fn lost_device(volume: &str) -> String {
 
 /// Checks whether a node says that it cannot open the disk of its replica, which so cannot connect.
 fn lacks_disk(me: &LocalNode, volume: &str, node: &str) -> bool {
-    crm_core::report::replicas::report(me.state(), volume, node).is_some_and(|own| {
-        own.disk == crm_core::report::DiskState::Diskless && own.problem.is_some()
-    })
+    crm_core::report::replicas::report(me.state(), volume, node).is_some_and(|own| own.lacks_disk())
 }
 
 /// Checks whether the log has recorded that the replica of a node holds no data.

@@ -99,6 +99,15 @@ pub struct LinkStatus {
 }
 
 impl PeerStatus {
+    /// Checks whether the peer is connected, with or without a resync.
+    #[must_use]
+    pub const fn is_connected(&self) -> bool {
+        match self.connection {
+            Connection::Connected | Connection::SyncSource | Connection::SyncTarget => true,
+            Connection::StandAlone | Connection::Connecting => false,
+        }
+    }
+
     /// Checks whether both this node and the peer have writes that the other one lacks.
     #[must_use]
     pub fn is_split_brain(&self) -> bool {
@@ -209,6 +218,9 @@ pub struct ReplicaReport {
     /// Links that are down while another one to the same peer works: the peer, and its host.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links_down: Vec<(String, String)>,
+    /// Of one of three or more near replicas: the others that it is not connected to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unconnected: Vec<String>,
     /// Of a far replica: the up-to-date peers that it is connected to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<String>,
@@ -237,10 +249,17 @@ impl ReplicaReport {
             metadata: None,
             lost_blocks: Vec::new(),
             links_down: Vec::new(),
+            unconnected: Vec::new(),
             sources: Vec::new(),
             path: None,
             proof: None,
         }
+    }
+
+    /// Checks whether the disk has failed, or cannot be opened. Without it, no replica connects.
+    #[must_use]
+    pub fn lacks_disk(&self) -> bool {
+        self.disk == DiskState::Diskless && self.problem.is_some()
     }
 
     /// Checks whether the disk may have been refused for what it holds.

@@ -550,10 +550,20 @@ fn report(status: &VolumeStatus, specs: &BTreeMap<String, VolumeSpec>) -> Replic
         metadata,
         lost_blocks,
         links_down,
+        unconnected: spec.map(|spec| unconnected(status, spec)).unwrap_or_default(),
         sources,
         path: status.disk_path.clone(),
         proof: Some(status.verify.as_ref().map_or(Proof::Missing, VerifyStatus::proof)),
     }
+}
+
+/// Returns the peers that a majority lacks. Other volumes name none, because each change of a
+/// report is an entry in the log.
+fn unconnected(status: &VolumeStatus, spec: &VolumeSpec) -> Vec<String> {
+    let near = Vec::from_iter(status.peers.iter().filter(|peer| !spec.far.contains(&peer.node)));
+    let needs_majority = status.up && near.len() >= 2 && !spec.far.contains(&spec.me);
+    let missed = near.into_iter().filter(|peer| needs_majority && !peer.is_connected());
+    missed.map(|peer| peer.node.clone()).collect()
 }
 
 /// Returns the links to a peer that are down while another one works.
@@ -584,10 +594,7 @@ impl KnownVolumes {
         holder: &Holder<'_>,
         events: &mpsc::UnboundedSender<Input>,
     ) -> anyhow::Result<()> {
-        let connected = status.peers.iter().filter(|p| match p.connection {
-            Connection::Connected | Connection::SyncSource | Connection::SyncTarget => true,
-            Connection::StandAlone | Connection::Connecting => false,
-        });
+        let connected = status.peers.iter().filter(|p| p.is_connected());
         let connected: BTreeSet<String> = connected.map(|p| p.node.clone()).collect();
         let peers = status.peers.iter().map(|p| p.node.clone());
         let away = peers.filter(|node| !connected.contains(node)).collect();

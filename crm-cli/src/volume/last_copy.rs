@@ -5,6 +5,7 @@ use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::volume::words::bytes;
 use crm_core::cib::Volume;
+use crm_operations::safety::Gap;
 use crm_operations::safety::last_copy::{Lacking, lacking, remedy, why};
 use crm_proto::block::{Connection, VolumeStatus};
 use crm_proto::local::{Reply, Request};
@@ -95,8 +96,8 @@ fn words(
     before: Option<(&[VolumeStatus], Duration)>,
 ) -> String {
     let line = |lacking: &Lacking| {
-        let Lacking { volume, node, away } = lacking;
-        let Some((done, todo)) = copied(now, lacking, from).filter(|_| !away) else {
+        let Lacking { volume, node, gap } = lacking;
+        let Some((done, todo)) = copied(now, lacking, from).filter(|_| *gap == Gap::Behind) else {
             return format!("\n  {}", lacking.words());
         };
         let percent = done.saturating_mul(100) / done.saturating_add(todo).max(1);

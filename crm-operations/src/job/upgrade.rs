@@ -9,7 +9,7 @@
 use super::unmanaged::may_drain;
 use crate::problem::{self, Code as Trouble, Severity, few};
 use crate::record::{Advance, Asker, At, Next, Opening};
-use crate::safety::{Safety, Way};
+use crate::safety::{Lack, Safety, Way};
 use crate::status::picture::Picture;
 use crate::status::replicas::{self, Condition};
 use crate::time::measured;
@@ -305,7 +305,11 @@ fn check(at: At<'_>, member: &str, index: usize) -> Option<Advance> {
                     few(&answer.stops),
                     reasons.join("; ")
                 );
-                return Some(failure(at.job, &why, at.seen.now_ms));
+                // The replicas of the last member may still be connecting.
+                if !answer.reasons.iter().any(|reason| reason.code == Lack::Copies) {
+                    return Some(failure(at.job, &why, at.seen.now_ms));
+                }
+                why
             }
         },
     };

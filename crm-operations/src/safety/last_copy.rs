@@ -1,10 +1,11 @@
 //! Keeps a standby from taking away the last up-to-date copy of a volume in use.
 
+use super::Way;
+use super::majority::{Gap, Replicas};
 use crate::status::leases::is_client;
-use crate::status::picture::{Picture, Tree};
-use crate::status::replicas;
+use crate::status::picture::{Picture, Prim, Tree};
 use crm_core::cib::{Role, Volume, volume_of};
-use crm_core::report::{DiskState, StatusReply};
+use crm_core::report::StatusReply;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica that cannot take over from the node that is drained.
@@ -14,8 +15,8 @@ pub struct Lacking {
     pub volume: String,
     /// The node of the replica.
     pub node: String,
-    /// The node is offline. Otherwise its copy is not up to date.
-    pub away: bool,
+    /// Why it cannot.
+    pub gap: Gap,
 }
 
 /// Why a node cannot be put into standby: a volume in use needs it.
@@ -31,7 +32,11 @@ impl Lacking {
     /// Returns what is wrong with the replica.
     #[must_use]
     pub fn words(&self) -> String {
-        let how = if self.away { "is offline" } else { "is not up to date" };
+        let how = match self.gap {
+            Gap::Offline => "is offline",
+            Gap::Behind => "is not up to date",
+            Gap::Unconnected => "is not connected",
+        };
         format!("{}: {} {how}", self.volume, self.node)
     }
 }
@@ -91,7 +96,7 @@ pub fn lacking(status: &StatusReply, node: &str) -> Vec<Lacking> {
 /// Returns whether a volume in use needs `node` until a copy that is under way has ended.
 #[must_use]
 pub fn copying(status: &StatusReply, node: &str) -> bool {
-    lacking(status, node).iter().any(|lacking| !lacking.away)
+    lacking(status, node).iter().any(|lacking| lacking.gap == Gap::Behind)
 }
 
 pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) -> Vec<Lacking> {
@@ -105,84 +110,59 @@ pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) ->
     let mut out = Vec::new();
     let needs = |volume: &&Volume| used.contains(&volume.name) && !is_client(volume, node);
     for volume in status.state.cib.volumes.iter().filter(needs) {
-        let mut good = status.state.up_to_date(&volume.name);
-        // A replica that waits for its next start to take another disk will lose what it has.
-        let waits =
-            |name: &str| replicas::of(status, &volume.name, name).is_some_and(|r| r.refused);
-        if replicas::of(status, &volume.name, node).is_some_and(|report| report.primary) {
-            good.retain(|name| name == node || !waits(name));
-        }
         let others = volume.near().map(|replica| replica.node.as_str());
-        let others: Vec<&str> =
-            others.filter(|name| !drained.contains(name) && !standby(name)).collect();
-        // The other side of a split brain does not connect, so it adds nothing to a majority.
-        let is_apart = |name: &str| {
-            let own = replicas::of(status, &volume.name, name);
-            !good.contains(name) && own.is_some_and(|own| !own.split_brain.is_empty())
-        };
-        let helps = |name: &str| serves(name) && !is_apart(name) && has_disk(status, volume, name);
-        let serving: Vec<&str> = others.iter().copied().filter(|name| helps(name)).collect();
-        let last = good.contains(node) && !serving.iter().any(|name| good.contains(*name));
-        let replicas = volume.near().count();
-        let minority = replicas >= 3 && serving.len() <= replicas / 2;
-        let lacks =
-            |name: &&str| (last || minority) && !helps(name) || last && !good.contains(*name);
-        out.extend(others.into_iter().filter(lacks).map(|name| Lacking {
-            volume: volume.name.clone(),
-            node: name.to_owned(),
-            away: !serves(name),
+        let others = Vec::from_iter(others.filter(|it| !drained.contains(it) && !standby(it)));
+        let replicas = Replicas::of(status, volume);
+        let helping = replicas.together(&others);
+        let last = replicas.is_good(node) && !helping.iter().any(|it| replicas.follows(node, it));
+        let minority = !replicas.is_majority(&helping);
+        out.extend(others.into_iter().filter_map(|name| {
+            let gap = match helping.contains(&name) {
+                true => last.then_some(Gap::Behind),
+                false => (last || minority).then(|| replicas.gap(name).unwrap_or(Gap::Unconnected)),
+            };
+            Some(Lacking { volume: volume.name.clone(), node: name.to_owned(), gap: gap? })
         }));
     }
     out
 }
 
-/// Returns the volumes with leases that no replica can serve without these nodes. The planner does
-/// not see that, because a client keeps its promotion score.
-pub(super) fn unserved<'s>(status: &'s StatusReply, without: &[&str]) -> Vec<&'s str> {
-    let unserved = |volume: &&Volume| {
+/// Returns the volumes that too few replicas are left for without these nodes. The planner does not
+/// see that: a client keeps its promotion score, and so does a replica without a majority.
+pub(super) fn unserved<'p>(picture: &'p Picture<'_>, without: &[&str], way: Way) -> Vec<&'p str> {
+    let (status, managers) = (picture.reply, managers(picture));
+    let is_unserved = |volume: &&Volume| {
+        let (manager, options) = (managers.get(volume.name.as_str()), &volume.options);
+        let is_promoted = |own: &&Prim<'_>| own.active.iter().any(|on| on.1 == Role::Promoted);
+        let near = Vec::from_iter(volume.near().map(|replica| replica.node.as_str()));
+        let matters = options.has_leases() || near.len() >= 3 && manager.is_some_and(is_promoted);
         // No resource stops the replicas of a volume with `auto-promote` in standby.
-        let stays = |node: &&String| {
-            let line = status.nodes.get(*node).filter(|_| !without.contains(&node.as_str()));
-            line.is_some_and(|line| line.online && (!line.standby || volume.options.auto_promote()))
-                && has_disk(status, volume, node)
+        let leaves = |node: &&str| {
+            without.contains(node) && !(way == Way::Standby && options.auto_promote())
         };
-        let left = Vec::from_iter(volume.near().map(|replica| &replica.node).filter(stays));
-        let (all, good) = (volume.near().count(), status.state.up_to_date(&volume.name));
-        volume.near().any(|replica| without.contains(&replica.node.as_str()))
-            && (all >= 3 && left.len() <= all / 2 || !left.iter().any(|node| good.contains(*node)))
+        if !matters || !near.iter().any(leaves) {
+            return false;
+        }
+        let runs = |node: &&str| {
+            options.auto_promote()
+                || status.nodes.get(*node).is_some_and(|line| !line.standby)
+                    && manager.is_none_or(|own| own.role_on(node).is_some())
+        };
+        let replicas = Replicas::of(status, volume);
+        let left = Vec::from_iter(near.into_iter().filter(|node| runs(node) && !leaves(node)));
+        let left = replicas.together(&left);
+        !replicas.is_majority(&left) || !left.iter().any(|node| replicas.is_good(node))
     };
-    let leased = status.state.cib.volumes.iter().filter(|volume| volume.options.has_leases());
-    leased.filter(unserved).map(|volume| volume.name.as_str()).collect()
+    status.state.cib.volumes.iter().filter(is_unserved).map(|it| it.name.as_str()).collect()
 }
 
-/// Returns the promoted volumes whose running replicas cannot go on without these nodes. A replica
-/// that is stopped, as in standby or by a ban, still counts among those that a majority is of.
-pub(super) fn outnumbered<'p>(picture: &'p Picture<'_>, without: &[&str]) -> Vec<&'p str> {
-    let state = &picture.reply.state;
-    // Otherwise the planner sees by the scores that no replica is left.
-    let matters = |volume: &&Volume| volume.near().count() >= 3 || volume.options.has_leases();
-    let volumes = state.cib.volumes.iter().filter(matters);
-    let volumes: BTreeMap<&str, &Volume> = volumes.map(|it| (it.name.as_str(), it)).collect();
-    let prims = picture.resources.iter().flat_map(Tree::prims).filter(|_| !volumes.is_empty());
-    let promoted = prims.filter(|prim| prim.active.iter().any(|(_, role)| *role == Role::Promoted));
-    let short = promoted.filter_map(|prim| {
+/// Returns the primitive that manages each volume.
+fn managers<'p>(picture: &'p Picture<'_>) -> BTreeMap<&'p str, &'p Prim<'p>> {
+    let managed = |prim: &'p Prim<'p>| {
         let own = &prim.primitive;
-        let volume = *volumes.get(volume_of(&own.agent.to_string(), |key| own.params.get(key))?)?;
-        let nodes = volume.near().map(|replica| replica.node.as_str());
-        let (leaving, left): (Vec<&str>, Vec<&str>) = nodes
-            .filter(|node| prim.role_on(node).is_some() && has_disk(picture.reply, volume, node))
-            .partition(|node| without.contains(node));
-        let all = volume.near().count();
-        let is_short = left.is_empty() || all >= 3 && left.len() <= all / 2;
-        (is_short && !leaving.is_empty()).then_some(volume.name.as_str())
-    });
-    short.collect()
-}
-
-/// Checks that no failure of a replica's disk is known. Without its disk it does not connect.
-fn has_disk(status: &StatusReply, volume: &Volume, node: &str) -> bool {
-    let own = replicas::of(status, &volume.name, node);
-    own.is_none_or(|own| own.disk != DiskState::Diskless || own.problem.is_none())
+        Some((volume_of(&own.agent.to_string(), |key| own.params.get(key))?, prim))
+    };
+    picture.resources.iter().flat_map(Tree::prims).filter_map(managed).collect()
 }
 
 /// Returns the volumes that an active resource on `node` manages, or has as its disks.

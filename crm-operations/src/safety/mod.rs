@@ -6,10 +6,12 @@
 pub mod downtime;
 mod fencing;
 pub mod last_copy;
+mod majority;
 pub mod overview;
 mod reason;
 mod votes;
 
+pub use majority::Gap;
 pub use reason::{Lack, Reason, Way};
 
 use crate::named;
@@ -305,21 +307,19 @@ impl<'p> Safety<'p> {
             }
             reasons.push(Reason { code: Lack::Votes, text: outcome.text });
         }
-        let mut outnumbered = last_copy::outnumbered(self.picture, members);
+        let mut unserved = last_copy::unserved(self.picture, members, way);
         for node in members {
             for lacking in last_copy::lacking_in(self.picture, node, members) {
-                outnumbered.retain(|volume| *volume != lacking.volume);
-                self.withhold_scores(&mut status, &lacking.volume);
+                unserved.retain(|volume| *volume != lacking.volume);
+                self.bar_users(&mut status, &lacking.volume);
                 reasons.push(Reason {
                     code: Lack::Copies,
                     text: format!("volume {}", lacking.words()),
                 });
             }
         }
-        let unserved = last_copy::unserved(reply, members);
-        outnumbered.retain(|volume| !unserved.contains(volume));
-        for volume in unserved.into_iter().chain(outnumbered) {
-            self.withhold_scores(&mut status, volume);
+        for volume in unserved {
+            self.bar_users(&mut status, volume);
             let text = format!("volume {volume}: too few replicas are left to serve it");
             reasons.push(Reason { code: Lack::Copies, text });
         }
@@ -368,9 +368,19 @@ impl<'p> Safety<'p> {
         barred
     }
 
-    /// Keeps the planner from promoting a volume that cannot go on, and from running its guest.
-    fn withhold_scores(&self, status: &mut Status, volume: &str) {
-        for primitive in parts(self.picture).map(|(_, prim)| &prim.primitive) {
+    /// Keeps the planner from promoting a volume that cannot go on, and from running what uses it.
+    fn bar_users(&self, status: &mut Status, volume: &str) {
+        let reply = self.picture.reply;
+        let own = reply.state.cib.volume(volume);
+        for (_, prim) in parts(self.picture) {
+            let primitive = &prim.primitive;
+            // With `auto-promote`, only the path of the device ties a resource to its volume.
+            let mut values = primitive.params.pairs.iter().flat_map(|nv| &nv.value);
+            if own
+                .is_some_and(|own| own.options.auto_promote() && values.any(|v| own.has_device(v)))
+            {
+                status.nodes.values_mut().for_each(|node| fail_start(node, prim, reply.now_ms));
+            }
             if volume_of(&primitive.agent.to_string(), |n| primitive.params.get(n)) == Some(volume)
             {
                 status.nodes.values_mut().for_each(|node| forbid_promotion(node, &primitive.id));

@@ -31,8 +31,7 @@ pub(crate) fn needed<'p>(picture: &'p Picture<'p>) -> Option<Needed<'p>> {
         None => {
             votes::without(picture, &[member], way).is_some()
                 || !last_copy::lacking_in(picture, member, &[member]).is_empty()
-                || !last_copy::unserved(reply, &[member]).is_empty()
-                || !last_copy::outnumbered(picture, &[member]).is_empty()
+                || !last_copy::unserved(picture, &[member], way).is_empty()
                 || way == Way::Loss && fencing::lack(picture, member).is_some()
         }
     };
