@@ -102,8 +102,10 @@ struct Use {
     trouble: Option<String>,
     /// Wakes the thread that keeps the connection.
     bell: Arc<Bell>,
-    /// [`Note::unflushed`] of the last worker, until a server is reached.
+    /// [`Note::unflushed`] of the last worker, until that server has flushed.
     inherited: Option<Boot>,
+    /// When the last answer found unflushed writes.
+    unflushed_at: Option<Instant>,
 }
 
 /// A connection to the server.
@@ -169,6 +171,7 @@ impl Use {
             trouble: None,
             bell: Arc::new(Bell::new()?),
             inherited,
+            unflushed_at: None,
         })
     }
 
@@ -494,6 +497,9 @@ impl Attachment {
         let Some(current) = state.current.as_mut().filter(on_route) else { return };
         let Some(result) = answer else { return current.disconnect() };
         (current.active, current.stuck) = (Instant::now(), None);
+        if current.client.keeps_writes() {
+            current.unflushed_at = Some(current.active);
+        }
         let (outcome, done) =
             (current.client.answered(id, result.is_ok()), current.completions.remove(&id));
         if current.client.has_more() {
@@ -503,8 +509,9 @@ impl Attachment {
             self.fail(&mut state, "answered writes could not be made durable".to_owned());
             return self.settle(state);
         }
-        // A flush leaves the note for a quiet moment, or a database would store it all the time.
-        if current.client.keeps_writes() {
+        let has_inherited = current.inherited.take_if(|_| current.client.has_flushed()).is_some();
+        // A flush leaves the note until writes pause, or a database would store it all the time.
+        if has_inherited || current.client.keeps_writes() {
             self.note_unflushed(&mut state);
         }
         drop(state);

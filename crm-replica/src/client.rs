@@ -155,6 +155,12 @@ impl<B: Clone> Client<B> {
         !self.kept.is_empty()
     }
 
+    /// Checks whether the writes of an earlier process are durable, as far as a server had them.
+    #[must_use]
+    pub const fn has_flushed(&self) -> bool {
+        self.flushed >= UNKEPT
+    }
+
     /// Checks whether the present server has all that is kept.
     #[must_use]
     pub const fn is_repaired(&self) -> bool {

@@ -107,12 +107,15 @@ impl Attachment {
         let mut state = self.during(id).filter(|state| state.pass() == Some(pass))?;
         state.routes += 1;
         let (number, current) = (state.routes, state.current.as_mut()?);
-        // The same server has just flushed those writes. Another one may never have had them.
-        if current.inherited.take().is_some_and(|holder| Some(holder) != boot) {
+        // The same server still has those writes. Another one may have lost them with its power.
+        if current.inherited.is_some_and(|holder| Some(holder) != boot) {
             let why = "unflushed writes may be lost: crm-blockd was restarted here, and their server has gone";
             self.fail(&mut state, why.to_owned());
             self.settle(state);
             return None;
+        }
+        if current.inherited.is_some() && pass.write {
+            current.client.relieve();
         }
         current.route = Some(Route { number, pass, way, boot });
         // A server that takes the call and then cannot serve must not end the wait.
@@ -128,6 +131,8 @@ impl Attachment {
         let writes = current.route.as_ref().filter(|own| own.number == route)?.pass.write;
         if writes && current.active.elapsed() > IDLE {
             current.client.relieve();
+        }
+        if current.unflushed_at.take_if(|at| at.elapsed() > IDLE).is_some() {
             self.note_unflushed(&mut state);
         }
         Some(state)

@@ -24,6 +24,9 @@ mount --bind "$dir/lab" lab
 mount --bind "$home/disks" disks
 cp -a "$dir/dev/." dev
 ln -s /proc/self/fd dev/fd
+# Each boot has an id of its own, as on a real machine.
+cat proc/sys/kernel/random/uuid >run/boot_id
+mount --bind run/boot_id proc/sys/kernel/random/boot_id
 
 cd "$home/top"
 pivot_root . old
