@@ -93,10 +93,10 @@ pub fn lacking(status: &StatusReply, node: &str) -> Vec<Lacking> {
     lacking_in(&Picture::new(status), node, &[node])
 }
 
-/// Returns whether a volume in use needs `node` until a copy that is under way has ended.
+/// Returns whether a volume in use needs `node` until another replica has connected or caught up.
 #[must_use]
 pub fn copying(status: &StatusReply, node: &str) -> bool {
-    lacking(status, node).iter().any(|lacking| lacking.gap == Gap::Behind)
+    lacking(status, node).iter().any(|lacking| lacking.gap != Gap::Offline)
 }
 
 pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) -> Vec<Lacking> {
@@ -133,9 +133,15 @@ pub(super) fn unserved<'p>(picture: &'p Picture<'_>, without: &[&str], way: Way)
     let (status, managers) = (picture.reply, managers(picture));
     let is_unserved = |volume: &&Volume| {
         let (manager, options) = (managers.get(volume.name.as_str()), &volume.options);
-        let is_promoted = |own: &&Prim<'_>| own.active.iter().any(|on| on.1 == Role::Promoted);
         let near = Vec::from_iter(volume.near().map(|replica| replica.node.as_str()));
-        let matters = options.has_leases() || near.len() >= 3 && manager.is_some_and(is_promoted);
+        // Otherwise the planner sees by the scores that no replica is left.
+        let matters = match manager.filter(|_| !options.auto_promote()) {
+            Some(own) => {
+                own.active.iter().any(|(_, role)| *role == Role::Promoted)
+                    && (options.has_leases() || near.len() >= 3)
+            }
+            None => options.has_leases(),
+        };
         // No resource stops the replicas of a volume with `auto-promote` in standby.
         let leaves = |node: &&str| {
             without.contains(node) && !(way == Way::Standby && options.auto_promote())

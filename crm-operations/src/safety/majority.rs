@@ -4,6 +4,7 @@ use crate::status::node_report::{Kind, findings};
 use crate::status::replicas;
 use crm_core::cib::Volume;
 use crm_core::report::{ReplicaReport, StatusReply};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Why a replica cannot stand in for another one.
@@ -71,12 +72,15 @@ impl<'s> Replicas<'s> {
             return nodes;
         }
         let misses = |a: &str, b: &str| self.says(a, |own| own.unconnected.iter().any(|n| n == b));
-        let groups = nodes.iter().map(|own| {
-            let peers = nodes.iter().copied().filter(|it| !misses(own, it) && !misses(it, own));
-            (self.says(own, |own| own.primary), self.is_good(own), Vec::from_iter(peers))
-        });
-        let best = groups.max_by_key(|(is_primary, good, all)| (*is_primary, *good, all.len()));
-        best.map(|(_, _, all)| all).unwrap_or_default()
+        let group = |own: &str| {
+            Vec::from_iter(nodes.iter().copied().filter(|it| !misses(own, it) && !misses(it, own)))
+        };
+        let rank = |node: &&&str| {
+            let missed = self.reports.get(**node).map_or(0, |own| own.unconnected.len());
+            let is_primary = self.says(node, |own| own.primary);
+            (is_primary, self.is_good(node), group(node).len(), Reverse(missed))
+        };
+        nodes.iter().max_by_key(rank).map(|own| group(own)).unwrap_or_default()
     }
 
     /// Checks whether these are enough. Only three or more replicas need a majority, and stopped

@@ -1,0 +1,112 @@
+"""`crm safe` and a standby know which replicas a volume in use cannot do without."""
+from kit import status as st
+from kit.host import until
+
+from .case import case
+from .divergence import write
+from .lost_devices import end_blockd, mount_by_use, need_service
+from .owner import PAIR, Owner, need
+from .primaries import bar_replication
+
+
+def serve_three_replicas(o: Owner) -> None:
+    o.filled("r0", nodes=(*PAIR, "gamma"))
+    o.must("crm configure", text="""
+        primitive r0-disk ocf:crm:volume params volume=r0
+        ms r0-disks r0-disk meta master-max=1 clone-max=3
+        location r0-home r0-disks role=Master 100: alpha
+        commit
+        """)
+    until("the promotion", lambda: o.has_device("r0", "alpha"))
+    o.rest()
+    o.must("crm safe beta")
+
+
+@case("own", only="directory")
+def standby_beside_a_failed_disk(o: Owner) -> None:
+    """Of three replicas, the one with a failed disk adds nothing to a majority."""
+    serve_three_replicas(o)
+    o.must("xfs_io -x -c shutdown /data", "gamma")
+    write(o, "r0", "alpha")
+    until("the failure", lambda: "volume r0: gamma:" in o.do("crm status --check").text)
+    for line in ("crm safe alpha", "crm safe beta", "crm node standby beta"):
+        need(o.do(line).code, f"`{line}` sees no harm")
+    o.must("crm safe gamma && crm node standby gamma --wait")
+    write(o, "r0", "alpha")
+
+
+@case("own")
+def second_standby_of_three_replicas(o: Owner) -> None:
+    """The one replica that would be left is no majority."""
+    serve_three_replicas(o)
+    o.must("crm node standby beta --wait")
+    for node in ("alpha", "gamma"):
+        code, said = o.do(f"crm safe {node}")
+        need(code and "too few replicas" in said, f"{node} is not needed: {said}")
+    need("warning" in o.do("crm node standby gamma").text, "the second standby does not warn")
+    o.must("crm node online beta gamma --wait")
+    o.insist("crm safe gamma")
+
+
+@case("own")
+def replace_while_a_replica_starts(o: Owner) -> None:
+    """Its start waits for a peer in standby. The primary needs it for a majority already."""
+    serve_three_replicas(o)
+    o.must("crm volume remove-replica r0 gamma && crm node standby beta --wait")
+    o.must("crm volume add-replica r0 gamma:@main")
+    until("gamma is in sync", lambda: "gamma" in st.in_sync(o.status(), "r0"))
+    code, said = o.do("crm volume replace r0 gamma --with gamma:@main")
+    need(code and "in use on gamma" in said, f"it is not refused: {said}")
+    write(o, "r0", "alpha")
+
+
+def need_all_but_beta(o: Owner) -> None:
+    until("the status", lambda: "beta is not connected" in o.do("crm safe gamma").text)
+    for line in ("crm safe alpha", "crm node standby alpha", "crm node standby gamma"):
+        need(o.do(line).code, f"`{line}` sees no harm")
+    o.must("crm safe beta")
+    write(o, "r0", "alpha")
+
+
+@case("own")
+def standby_beside_a_cut_off_replica(o: Owner) -> None:
+    """It runs, but adds nothing to a majority."""
+    serve_three_replicas(o)
+    for node in ("alpha", "gamma"):
+        bar_replication(o, "beta", node, True)
+    until("the loss", lambda: o.do("crm safe alpha").code)
+    need_all_but_beta(o)
+    for node in ("alpha", "gamma"):
+        bar_replication(o, "beta", node, False)
+    o.must("crm node standby gamma --wait")
+    write(o, "r0", "alpha")
+
+
+@case("own")
+def standby_beside_a_dead_blockd(o: Owner) -> None:
+    """The last report of that replica says that all is well."""
+    serve_three_replicas(o)
+    end_blockd(o, "beta")
+    need_all_but_beta(o)
+
+
+@case("own")
+def standby_of_the_only_link(o: Owner) -> None:
+    """Both other replicas reach the primary, but not each other."""
+    serve_three_replicas(o)
+    bar_replication(o, "beta", "gamma", True)
+    until("the status", lambda: "is not connected" in o.do("crm safe alpha").text)
+    need(o.do("crm node standby alpha").code, "the standby sees no harm")
+    o.must("crm safe beta && crm safe gamma")
+
+
+@case("own")
+def safe_knows_a_mount_by_use(o: Owner) -> None:
+    """No constraint ties the file system to its volume. A standby leaves the replica running."""
+    mount_by_use(o, "gamma")
+    o.insist("crm safe alpha")
+    o.must("crm volume remove-replica r0 beta")
+    code, said = o.do("crm safe alpha")
+    need(code and "this stops files" in said, f"the only replica is not needed: {said}")
+    need("warning" not in o.must("crm node standby alpha --wait"), "the standby warns")
+    need_service(o)
