@@ -328,7 +328,7 @@ fn unmoved(status: &StatusReply) -> Option<String> {
 }
 
 /// Refuses to take away the last up-to-date copy of a volume in use. A machine that shuts down goes
-/// anyway: there it only waits, and only for a copy that is under way.
+/// anyway: there it only waits, and only for a replica whose node is online.
 fn spare_last_copy(
     shell: &mut Shell<'_>,
     status: &StatusReply,

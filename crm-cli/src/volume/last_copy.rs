@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 const STARTS_MS: u64 = 30_000;
 /// How long the speed of a copy is measured before a refusal.
 const MEASURE: Duration = Duration::from_secs(1);
+/// How long a refusal waits for a connection. A start ends as soon as it has met one good peer.
+const CONNECT: Duration = Duration::from_secs(3);
 
 /// With `--wait`, lets the cluster finish its plan while a replica is not up to date. A volume
 /// whose service is only about to start would otherwise count as unused, and nobody would wait for
@@ -58,6 +60,8 @@ pub(crate) fn need(
             words(&left, node, &first, None)
         ));
         Duration::from_millis(wait.timeout)
+    } else if left.iter().all(|lacking| lacking.gap == Gap::Unconnected) {
+        CONNECT
     } else if left.iter().any(|lacking| copied(&first, lacking, node).is_some()) {
         MEASURE
     } else {

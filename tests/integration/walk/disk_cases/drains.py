@@ -83,6 +83,16 @@ def standby_beside_a_cut_off_replica(o: Owner) -> None:
 
 
 @case("own")
+def standbys_in_a_row(o: Owner) -> None:
+    """A replica that has just started may not have met all the others yet."""
+    serve_three_replicas(o)
+    for node in ("beta", "alpha", "gamma") * 3:
+        said = o.must(f"crm node standby {node} && crm node standby {node} --wait"
+                      f" && crm node online {node} --wait")
+        need("warning" not in said, f"the standby of {node} warns: {said}")
+
+
+@case("own")
 def standby_beside_a_dead_blockd(o: Owner) -> None:
     """The last report of that replica says that all is well."""
     serve_three_replicas(o)
