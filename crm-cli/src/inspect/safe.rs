@@ -93,16 +93,19 @@ pub(crate) fn consent(
     let picture = Picture::new(status);
     let answer = Safety::new(&picture).map(|safety| safety.without(members, way));
     let Some(answer) = answer.filter(|answer| !answer.is_safe()) else { return Ok(Vec::new()) };
-    shell.ui.say(&format!(
-        "warning: without {}, this stops {}",
-        members.join(" and "),
-        answer.words()
-    ));
+    let warning = format!("without {}, this stops {}", members.join(" and "), answer.words());
+    Ok(if warn(shell, &warning, force)? { answer.stops } else { Vec::new() })
+}
+
+/// Warns of a stop, and asks on a terminal whether to go on. Returns whether the operator has
+/// agreed, by an answer or by `force`. A script goes on without that.
+pub(crate) fn warn(shell: &mut Shell<'_>, warning: &str, force: bool) -> Result<bool, Fail> {
+    shell.ui.say(&format!("warning: {warning}"));
     let agreed =
         if force { Some(true) } else { shell.ui.ask("go on?").context("ask on the terminal")? };
     match agreed {
-        Some(true) => Ok(answer.stops),
+        Some(true) => Ok(true),
         Some(false) => Err(Fail::refused("nothing was changed")),
-        None => Ok(Vec::new()),
+        None => Ok(false),
     }
 }

@@ -18,6 +18,7 @@ use crm_core::store::Decision;
 use crm_operations::admission::refused_far;
 use crm_operations::job::{acceptance, may_invalidate, may_promote};
 use crm_operations::named::{end_of_use, manager};
+use crm_operations::status::replicas;
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
 use crm_proto::storage::StorageRequest;
@@ -79,12 +80,18 @@ pub(super) fn synced(
     let ready = replica_reports::until(shell, wait.timeout, |status| {
         replica_reports::in_sync(status, &volume, node).then_some(())
     })?;
-    ready.ok_or_else(|| {
-        Fail::with_remedy(
-            format!("{name} is not in sync after {} s; the sync continues", wait.timeout / 1000),
-            format!("crm volume status {name}"),
-        )
-    })
+    if ready.is_some() {
+        return Ok(());
+    }
+    let status = shell.daemon.status()?;
+    let nodes = volume.near().map(|replica| replica.node.as_str());
+    let behind = Vec::from_iter(nodes.filter(|node| !replicas::up_to_date(&status, name, node)));
+    let mut why =
+        format!("{name} is not in sync after {} s; the sync continues", wait.timeout / 1000);
+    if !behind.is_empty() {
+        why = format!("{why}\n  not up to date: {}", behind.join(", "));
+    }
+    Err(Fail::with_remedy(why, format!("crm volume status {name}")))
 }
 
 /// `crm volume delete`.
@@ -225,6 +232,11 @@ pub(super) fn add_replica(
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     let node = new.node.clone();
+    if !far {
+        let remedy =
+            format!("add it with --far; when it follows, run: crm volume near {name} {node}");
+        super::far::warn_of_majority(shell, (name, &node), &remedy, force)?;
+    }
     let operation = Operation::AddReplica { volume: name.to_owned(), replica: new, far };
     job::begin(shell, operation, &format!("crm volume add-replica {name} {node}"), force)?
         .finish(shell, JOB_MS)?;

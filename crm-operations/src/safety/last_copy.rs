@@ -2,8 +2,10 @@
 
 use super::Way;
 use super::majority::{Gap, Replicas};
+use crate::problem::few;
 use crate::status::leases::is_client;
 use crate::status::picture::{Picture, Prim, Tree};
+use crate::status::replicas;
 use crm_core::cib::{Role, Volume, volume_of};
 use crm_core::report::StatusReply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,6 +162,43 @@ pub(super) fn unserved<'p>(picture: &'p Picture<'_>, without: &[&str], way: Way)
         !replicas.is_majority(&left) || !left.iter().any(|node| replicas.is_good(node))
     };
     status.state.cib.volumes.iter().filter(is_unserved).map(|it| it.name.as_str()).collect()
+}
+
+/// Returns a warning if volumes in use would stop when these nodes, and those in standby already,
+/// are switched off. Their standby does not show that: replicas with `auto-promote` run on.
+#[must_use]
+pub fn served_in_standby(status: &StatusReply, nodes: &[&str]) -> Option<String> {
+    let picture = Picture::new(status);
+    let resting = status.nodes.iter().filter(|(_, line)| line.standby);
+    let all = Vec::from_iter(resting.map(|(name, _)| name.as_str()).chain(nodes.iter().copied()));
+    // A volume is not in use for long if no node is left for its service.
+    status.nodes.iter().find(|(name, line)| line.online && !all.contains(&name.as_str()))?;
+    let unserved = unserved(&picture, &all, Way::Stop);
+    let is_served = |volume: &&Volume| {
+        volume.options.auto_promote()
+            && unserved.contains(&volume.name.as_str())
+            && volume.near().any(|replica| nodes.contains(&replica.node.as_str()))
+            && replicas::user(status, volume).is_some()
+    };
+    let served =
+        Vec::from_iter(status.state.cib.volumes.iter().filter(is_served).map(|it| &it.name));
+    (!served.is_empty()).then(|| {
+        format!(
+            "do not switch off {} yet: these volumes are in use, and need nodes in standby: {} (see `crm safe`)",
+            nodes.join(" or "),
+            few(&served)
+        )
+    })
+}
+
+/// Checks whether a volume in use would have no majority with one more near replica, as long as
+/// that one cannot connect.
+#[must_use]
+pub fn depends_on_new_replica(status: &StatusReply, volume: &Volume) -> bool {
+    let replicas = Replicas::of(status, volume);
+    let near = volume.near().map(|replica| replica.node.as_str());
+    let serving = replicas.together(&Vec::from_iter(near.filter(|node| replicas.is_good(node))));
+    replicas::user(status, volume).is_some() && !replicas.with_one_more().is_majority(&serving)
 }
 
 /// Returns the primitive that manages each volume.

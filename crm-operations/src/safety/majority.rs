@@ -35,6 +35,11 @@ impl<'s> Replicas<'s> {
         Self { status, count: volume.near().count(), reports, good }
     }
 
+    /// Counts a further replica, of which nothing is known yet.
+    pub(super) fn with_one_more(self) -> Self {
+        Self { count: self.count + 1, ..self }
+    }
+
     fn says(&self, node: &str, fact: impl Fn(&ReplicaReport) -> bool) -> bool {
         self.reports.get(node).is_some_and(fact)
     }

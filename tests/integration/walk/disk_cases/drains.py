@@ -1,4 +1,6 @@
 """`crm safe` and a standby know which replicas a volume in use cannot do without."""
+import time
+
 from kit import status as st
 from kit.host import until
 
@@ -115,8 +117,33 @@ def safe_knows_a_mount_by_use(o: Owner) -> None:
     """No constraint ties the file system to its volume. A standby leaves the replica running."""
     mount_by_use(o, "gamma")
     o.insist("crm safe alpha")
+    said = o.must("crm node standby alpha --wait && crm node online alpha --wait")
+    need("warning" not in said, f"beta is not enough: {said}")
     o.must("crm volume remove-replica r0 beta")
     code, said = o.do("crm safe alpha")
     need(code and "this stops files" in said, f"the only replica is not needed: {said}")
-    need("warning" not in o.must("crm node standby alpha --wait"), "the standby warns")
+    said = o.must("crm node standby alpha --wait")
+    need("do not switch off alpha" in said and "stops" not in said, f"the standby says: {said}")
     need_service(o)
+
+
+@case("own")
+def new_replica_behind_a_firewall(o: Owner) -> None:
+    """One of two replicas is away. A third one would take the majority until it connects."""
+    o.filled("r0")
+    o.manage("r0")
+    o.must("crm node standby beta --wait")
+    said = o.must("crm volume add-replica r0 gamma:@main")
+    need("stops if gamma cannot connect" in said, f"there is no warning: {said}")
+    said = o.do("crm volume near r0 gamma --wait --timeout 5s").text
+    need("not up to date: beta" in said, f"the wait does not name beta: {said}")
+    o.must("crm volume remove-replica r0 gamma")
+    bar_replication(o, "gamma", "alpha", True)
+    o.must("crm volume add-replica r0 gamma:@fast --far")
+    time.sleep(5)
+    write(o, "r0", "alpha")
+    bar_replication(o, "gamma", "alpha", False)
+    until("the copy", lambda: "it follows" in o.must("crm volume status r0"))
+    need("warning" not in o.must("crm volume near r0 gamma"), "it warns of a replica that follows")
+    until("gamma is in sync", lambda: "gamma" in st.in_sync(o.status(), "r0"))
+    write(o, "r0", "alpha")
