@@ -127,19 +127,30 @@ def safe_knows_a_mount_by_use(o: Owner) -> None:
     need_service(o)
 
 
-@case("own")
-def new_replica_behind_a_firewall(o: Owner) -> None:
-    """One of two replicas is away. A third one would take the majority until it connects."""
+def serve_without_beta(o: Owner) -> None:
     o.filled("r0")
     o.manage("r0")
     o.must("crm node standby beta --wait")
-    said = o.must("crm volume add-replica r0 gamma:@main")
+    write(o, "r0", "alpha")
+
+
+@case("own")
+def new_replica_beside_a_standby(o: Owner) -> None:
+    """One of two replicas is away. A third one takes the majority until it connects."""
+    serve_without_beta(o)
+    code, said = o.do("crm volume add-replica r0 gamma:@main --wait --timeout 5s")
     need("stops if gamma cannot connect" in said, f"there is no warning: {said}")
-    said = o.do("crm volume near r0 gamma --wait --timeout 5s").text
-    need("not up to date: beta" in said, f"the wait does not name beta: {said}")
-    o.must("crm volume remove-replica r0 gamma")
+    need(code and "not up to date: beta" in said, f"the wait does not name beta: {said}")
+    write(o, "r0", "alpha")
+
+
+@case("own")
+def new_replica_behind_a_firewall(o: Owner) -> None:
+    """It is added as that warning advises."""
+    serve_without_beta(o)
     bar_replication(o, "gamma", "alpha", True)
-    o.must("crm volume add-replica r0 gamma:@fast --far")
+    o.must("crm volume add-replica r0 gamma:@main --far")
+    # A primary without a majority fails its requests after three seconds.
     time.sleep(5)
     write(o, "r0", "alpha")
     bar_replication(o, "gamma", "alpha", False)
@@ -147,3 +158,13 @@ def new_replica_behind_a_firewall(o: Owner) -> None:
     need("warning" not in o.must("crm volume near r0 gamma"), "it warns of a replica that follows")
     until("gamma is in sync", lambda: "gamma" in st.in_sync(o.status(), "r0"))
     write(o, "r0", "alpha")
+
+
+@case("own")
+def near_replica_behind_a_firewall(o: Owner) -> None:
+    """A far replica that does not follow is the same danger as a new one."""
+    serve_without_beta(o)
+    bar_replication(o, "gamma", "alpha", True)
+    o.must("crm volume add-replica r0 gamma:@main --far")
+    said = o.must("crm volume near r0 gamma")
+    need("stops if gamma cannot connect" in said, f"there is no warning: {said}")
