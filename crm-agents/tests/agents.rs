@@ -305,17 +305,29 @@ fn a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker() {
     if !inside("a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker") {
         return;
     }
-    blockd(vec![
-        Some(up(false, "Diskless")),
-        Some(up(true, "Diskless")),
-        None,
-        Some(up(true, "UpToDate")),
-    ]);
+    // Each monitor looks again after it has set the score.
+    let twice = |primary, disk| vec![Some(up(primary, disk)); 2];
+    let (secondary, primary) = (twice(false, "Diskless"), twice(true, "Diskless"));
+    blockd([secondary, primary, vec![None], twice(true, "UpToDate")].concat());
     let world = World::new();
     let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
     assert_eq!((volume.recurring().rc, world.score("r1")), (rc::OK, None));
     assert_eq!(volume.recurring().rc, rc::FAILED_PROMOTED, "a primary that cannot work");
     assert_eq!(volume.recurring().rc, rc::RUNNING_PROMOTED);
+}
+
+#[test]
+fn a_resync_that_ends_during_an_action_leaves_its_score() {
+    if !inside("a_resync_that_ends_during_an_action_leaves_its_score") {
+        return;
+    }
+    let mut in_sync = up(false, "UpToDate");
+    in_sync["Status"][0]["score"] = 1000.into();
+    blockd(vec![Some(up(false, "Inconsistent")), Some(in_sync.clone()), Some(in_sync)]);
+    let world = World::new();
+    let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
+    std::os::unix::fs::symlink(world.path("crmd.sock"), crm_proto::local::socket_path()).unwrap();
+    assert_eq!((volume.recurring().rc, world.score("r1")), (rc::OK, Some("1000".to_owned())));
 }
 
 #[test]

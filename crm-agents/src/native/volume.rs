@@ -220,7 +220,7 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
         Action::Stop => stop(context, &volume),
         Action::Promote => {
             promote(context, &volume)?;
-            context.promotion_score(Instance::of(context, &volume, Duration::ZERO)?.score())?;
+            set_score(context, &volume, Instance::of(context, &volume, Duration::ZERO)?.score())?;
             Ok(rc::OK)
         }
         Action::Demote => {
@@ -242,8 +242,21 @@ fn start(context: &Context, volume: &str) -> Result<i32, Failure> {
         return Ok(rc::OK);
     }
     let settled = settle(context, volume)?;
-    context.promotion_score(settled.score)?;
+    set_score(context, volume, settled.score)?;
     Ok(rc::OK)
+}
+
+/// Sets the promotion score that was just read, and each later one until it has stayed the same.
+/// crmd also sets it at each change. An old value after that would stay until the next monitor.
+fn set_score(context: &Context, volume: &str, mut score: Option<i32>) -> Result<(), Failure> {
+    loop {
+        context.promotion_score(score)?;
+        match status(context, volume, Duration::ZERO) {
+            Ok(now) if now.score != score => score = now.score,
+            // crmd removes the score of a replica that has gone.
+            Ok(_) | Err(Refusal::Away(_) | Refusal::No(..)) => return Ok(()),
+        }
+    }
 }
 
 fn bring_up(context: &Context, volume: &str) -> Result<(), Refusal> {
@@ -441,7 +454,7 @@ fn monitor(context: &Context, volume: &str) -> Result<i32, Failure> {
     if !instance.is_up() {
         return Ok(rc::NOT_RUNNING);
     }
-    context.promotion_score(instance.score())?;
+    set_score(context, volume, instance.score())?;
     let status = match instance {
         Instance { usage: Some(Usage { device: Some(_), problem, .. }), .. } => {
             let failed =
