@@ -22,6 +22,8 @@ pub(super) fn set(
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     if !far {
+        let (_, cib) = shell.daemon.cib()?;
+        crm_operations::named::replica(named::volume(&cib, name)?, node)?;
         warn_of_majority(shell, (name, node), &format!("wait until {node} follows"), false)?;
     }
     let word = if far { "far" } else { "near" };
@@ -59,6 +61,9 @@ pub(super) fn warn_of_majority(
     if is_known || !depends_on_new_replica(&status, volume) {
         return Ok(());
     }
+    let is_user = volume.options.has_leases() && status.state.needs_device(name, node);
+    // A far node has no device, so one that uses the volume cannot wait as a far one.
+    let remedy = if is_user { "check that port first" } else { remedy };
     let warning = format!(
         "{name} is in use and lacks a replica, so it stops if {node} cannot connect to port {}\n  to be safe, {remedy}",
         volume.port

@@ -19,7 +19,7 @@ use crate::problem::few;
 use crate::status::node_report::{Kind, findings, missing_secrets};
 use crate::status::picture::{Picture, Prim, Tree};
 use crate::status::scene;
-use crm_core::cib::{Role, UNSERVED_PREFIX, volume_of};
+use crm_core::cib::{Role, UNSERVED_PREFIX, Volume, volume_of};
 use crm_core::report::StatusReply;
 use crm_core::secret::Reference;
 use crm_core::status::{NodeStatus, NodeView, Status, split_key};
@@ -150,6 +150,13 @@ fn fail_start(node: &mut NodeStatus, prim: &Prim<'_>, now_ms: u64) {
     history.last_failure_ms = now_ms;
 }
 
+/// Checks whether a resource uses a volume with `auto-promote`. Only the path of the device shows
+/// that.
+fn promotes_by_use(prim: &Prim<'_>, volume: &Volume) -> bool {
+    let mut values = prim.primitive.params.pairs.iter().flat_map(|nv| &nv.value);
+    volume.options.auto_promote() && values.any(|value| volume.has_device(value))
+}
+
 /// Sets a promotion score that no location outweighs.
 fn forbid_promotion(node: &mut NodeStatus, primitive: &str) {
     node.attrs.insert(format!("master-{primitive}"), "-INFINITY".to_owned());
@@ -227,6 +234,7 @@ impl<'p> Safety<'p> {
         let mut input = self.input(members, way);
         let mut barred = self.bar_without_secrets(&mut input.status);
         barred.extend(self.bar_without_space(&mut input.status));
+        barred.extend(self.bar_without_device(&mut input.status));
         let plan = plan_in(&input.situation, &reply.state.cib, &input.status, reply.now_ms);
         let mut after = planned(self.picture, &plan);
         for part in self.held_back(&input, &plan) {
@@ -368,17 +376,33 @@ impl<'p> Safety<'p> {
         barred
     }
 
+    /// Records the starts that would fail because a node is no client of a volume, or is far.
+    fn bar_without_device(&self, status: &mut Status) -> Vec<(Part<'p>, Reason)> {
+        let reply = self.picture.reply;
+        let mut barred = Vec::new();
+        for volume in reply.state.cib.volumes.iter().filter(|it| it.options.auto_promote()) {
+            let lacks = |node: &str| !volume.is_attached(node) && !reply.state.is_witness(node);
+            for (node, observed) in status.nodes.iter_mut().filter(|(node, _)| lacks(node)) {
+                let needs = |(_, prim): &(Part<'_>, &Prim<'_>)| {
+                    prim.role_on(node).is_none() && promotes_by_use(prim, volume)
+                };
+                for (part, prim) in parts(self.picture).filter(needs) {
+                    fail_start(observed, prim, reply.now_ms);
+                    let text = format!("{node} has no device of volume {}", volume.name);
+                    barred.push((part, Reason { code: Lack::Place, text }));
+                }
+            }
+        }
+        barred
+    }
+
     /// Keeps the planner from promoting a volume that cannot go on, and from running what uses it.
     fn bar_users(&self, status: &mut Status, volume: &str) {
         let reply = self.picture.reply;
         let own = reply.state.cib.volume(volume);
         for (_, prim) in parts(self.picture) {
             let primitive = &prim.primitive;
-            // With `auto-promote`, only the path of the device ties a resource to its volume.
-            let mut values = primitive.params.pairs.iter().flat_map(|nv| &nv.value);
-            if own
-                .is_some_and(|own| own.options.auto_promote() && values.any(|v| own.has_device(v)))
-            {
+            if own.is_some_and(|own| promotes_by_use(prim, own)) {
                 status.nodes.values_mut().for_each(|node| fail_start(node, prim, reply.now_ms));
             }
             if volume_of(&primitive.agent.to_string(), |n| primitive.params.get(n)) == Some(volume)

@@ -127,6 +127,18 @@ def safe_knows_a_mount_by_use(o: Owner) -> None:
     need_service(o)
 
 
+@case("own")
+def safe_knows_who_has_a_device(o: Owner) -> None:
+    """A node with a far replica is no client, so the file system cannot move there."""
+    mount_by_use(o, "beta")
+    o.must("crm resource ban files alpha")
+    o.insist("crm safe beta")
+    o.must("crm volume add-replica r0 gamma:@main --far")
+    code, said = o.do("crm safe beta")
+    need(code and "gamma has no device" in said, f"it counts on gamma: {said}")
+    o.must("crm resource clear files && crm safe beta")
+
+
 def serve_without_beta(o: Owner) -> None:
     o.filled("r0")
     o.manage("r0")
