@@ -220,7 +220,7 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
         Action::Stop => stop(context, &volume),
         Action::Promote => {
             promote(context, &volume)?;
-            set_score(context, &volume, Instance::of(context, &volume, Duration::ZERO)?.score())?;
+            set_score(context, &volume, Instance::of(context, &volume, AWAY)?.score())?;
             Ok(rc::OK)
         }
         Action::Demote => {
@@ -238,7 +238,7 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
 
 fn start(context: &Context, volume: &str) -> Result<i32, Failure> {
     bring_up(context, volume)?;
-    if usage(context, volume, Duration::ZERO)?.is_some_and(|usage| usage.client) {
+    if usage(context, volume, AWAY)?.is_some_and(|usage| usage.client) {
         return Ok(rc::OK);
     }
     let settled = settle(context, volume)?;
@@ -336,34 +336,33 @@ fn demote(context: &Context, volume: &str, device: Option<&str>) -> Result<(), F
 /// Returns the status.
 fn settle(context: &Context, volume: &str) -> Result<VolumeStatus, Failure> {
     let until = Instant::now() + SETTLE.min(context.left());
-    let watch = || -> Result<DaemonConnection, CallError> {
-        let mut line = DaemonConnection::connect(&socket_path(), Some(SETTLE))?;
-        line.send(&Request::Watch)?;
-        Ok(line)
-    };
-    let mut line = watch().map_err(|e| Failure::io("watch crm-blockd", &e))?;
-    let mut last = match line.receive::<Reply>() {
-        Ok(Reply::Status(all)) => all.into_iter().find(|s| s.name == volume),
-        Ok(
-            Reply::Ok | Reply::Disk(_) | Reply::Held(_) | Reply::Usage(_) | Reply::Refused { .. },
-        ) => None,
-        Err(error) => return Err(Failure::io("watch crm-blockd", &error)),
+    // The watch fails when no event comes in time, and at a reload of blockd. A failed start would
+    // stop a replica that works, so the status has to be enough then. It fails if blockd has gone.
+    watch_until(volume, until).unwrap_or_default();
+    Ok(status(context, volume, AWAY)?)
+}
+
+/// Follows the events of blockd until the volume has settled, or the time is over.
+fn watch_until(volume: &str, until: Instant) -> Result<(), CallError> {
+    let mut line = DaemonConnection::connect(&socket_path(), Some(SETTLE))?;
+    line.send(&Request::Watch)?;
+    let mut last = match line.receive::<Reply>()? {
+        Reply::Status(all) => all.into_iter().find(|s| s.name == volume),
+        Reply::Ok | Reply::Disk(_) | Reply::Held(_) | Reply::Usage(_) | Reply::Refused { .. } => {
+            None
+        }
     };
     while !last.as_ref().is_some_and(done) && Instant::now() < until {
-        match line.receive::<Event>() {
-            Ok(Event::Changed(now)) if now.name == volume => last = Some(*now),
-            Ok(
-                Event::Changed(_)
-                | Event::MayIDrop { .. }
-                | Event::InSync { .. }
-                | Event::Used(_)
-                | Event::MayIResync { .. },
-            ) => {}
-            // No more events arrive. The current status has to be enough.
-            Err(_) => break,
+        match line.receive::<Event>()? {
+            Event::Changed(now) if now.name == volume => last = Some(*now),
+            Event::Changed(_)
+            | Event::MayIDrop { .. }
+            | Event::InSync { .. }
+            | Event::Used(_)
+            | Event::MayIResync { .. } => {}
         }
     }
-    Ok(status(context, volume, Duration::ZERO)?)
+    Ok(())
 }
 
 fn done(status: &VolumeStatus) -> bool {

@@ -157,6 +157,22 @@ def new_replica_beside_a_standby(o: Owner) -> None:
 
 
 @case("own")
+def reload_while_a_replica_starts(o: Owner) -> None:
+    """Its start waits for the peer in standby. The primary needs it for a majority already."""
+    serve_without_beta(o)
+    o.must("crm configure property resync-rate=1MiB")
+    keeper = o.cluster.daemons("gamma")["keeper"]
+    o.must("crm volume add-replica r0 gamma:@main")
+    until("the copy", lambda: "SyncSource" in o.must("crm volume status r0"))
+    o.cluster.signal("gamma", "HUP", [keeper])
+    start = 'resource="r0-disk" op="start"'
+    until("the end of the start", lambda: start in o.cluster.log_of("gamma", "daemon"))
+    log = o.cluster.log_of("gamma", "daemon")
+    need("talk to crm-blockd" not in log and f"{start} rc=0" in log, "the start fails")
+    write(o, "r0", "alpha")
+
+
+@case("own")
 def new_replica_behind_a_firewall(o: Owner) -> None:
     """It is added as that warning advises."""
     serve_without_beta(o)
