@@ -58,8 +58,8 @@ pub(crate) struct Note {
     /// When that ends at the latest, as time since the boot.
     #[serde(default)]
     expects_until: Duration,
-    /// A server on another node has answered writes in this boot, which may not be flushed. The next
-    /// worker cannot repeat them.
+    /// A server on another node has answered writes in this boot, which may not be flushed. The
+    /// next worker cannot repeat them.
     #[serde(default)]
     unflushed: Option<Boot>,
 }

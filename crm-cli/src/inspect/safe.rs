@@ -3,10 +3,10 @@
 use crate::args::{Format, SafeArgs};
 use crate::fail::Fail;
 use crate::named::known_node;
+use crate::question::warn;
 use crate::shell::Shell;
 use crate::status::patience::ask;
 use crate::status::picture::Picture;
-use anyhow::Context;
 use crm_operations::safety::{Answer, Safety, Way};
 use crm_proto::local::StatusReply;
 use serde_json::{Value, json};
@@ -95,17 +95,4 @@ pub(crate) fn consent(
     let Some(answer) = answer.filter(|answer| !answer.is_safe()) else { return Ok(Vec::new()) };
     let warning = format!("without {}, this stops {}", members.join(" and "), answer.words());
     Ok(if warn(shell, &warning, force)? { answer.stops } else { Vec::new() })
-}
-
-/// Warns of a stop, and asks on a terminal whether to go on. Returns whether the operator has
-/// agreed, by an answer or by `force`. A script goes on without that.
-pub(crate) fn warn(shell: &mut Shell<'_>, warning: &str, force: bool) -> Result<bool, Fail> {
-    shell.ui.say(&format!("warning: {warning}"));
-    let agreed =
-        if force { Some(true) } else { shell.ui.ask("go on?").context("ask on the terminal")? };
-    match agreed {
-        Some(true) => Ok(true),
-        Some(false) => Err(Fail::refused("nothing was changed")),
-        None => Ok(false),
-    }
 }

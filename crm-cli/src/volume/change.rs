@@ -1,5 +1,6 @@
 //! `crm volume`: the commands that change a volume.
 
+use super::majority::warn_of_majority;
 use super::words::verified;
 use crate::args::WaitArgs;
 use crate::fail::{Fail, version_of};
@@ -235,7 +236,7 @@ pub(super) fn add_replica(
     if !far {
         let remedy =
             format!("add it with --far; when it follows, run: crm volume near {name} {node}");
-        super::far::warn_of_majority(shell, (name, &node), &remedy, force)?;
+        warn_of_majority(shell, (name, &node), &remedy, force)?;
     }
     let operation = Operation::AddReplica { volume: name.to_owned(), replica: new, far };
     job::begin(shell, operation, &format!("crm volume add-replica {name} {node}"), force)?

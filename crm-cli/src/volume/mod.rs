@@ -26,6 +26,7 @@ use words::{bytes, verified};
 mod change;
 mod clients;
 pub(crate) mod last_copy;
+mod majority;
 pub(crate) use change::{check_change, follow, moving};
 #[cfg(test)]
 mod disks_test;

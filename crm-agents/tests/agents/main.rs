@@ -7,6 +7,8 @@
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 #![expect(clippy::print_stderr, reason = "a test that is skipped says so")]
 
+mod volume;
+
 use crm_agents::exec::{self, Ended, Job};
 use crm_agents::{Executor, ExecutorConfig};
 use crm_core::plan::OpSpec;
@@ -20,6 +22,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use volume::{blockd, up};
 
 /// Returns true inside the test's own namespaces. Outside, runs the same test inside them and
 /// checks that it passed.
@@ -224,130 +227,6 @@ fn an_agent_that_is_not_there_is_not_installed() {
     let result = resource.run("start");
     assert_eq!((result.status, result.rc), (ExecStatus::NotInstalled, rc::ERR_INSTALLED));
     assert!(result.reason.contains("NoSuchThing"), "{}", result.reason);
-}
-
-#[test]
-fn a_volume_without_its_daemon_is_stopped() {
-    if !inside("a_volume_without_its_daemon_is_stopped") {
-        return;
-    }
-    sh("mount -t tmpfs none /run");
-    let world = World::new();
-    for agent in ["ocf:linbit:drbd", "ocf:crm:volume"] {
-        let volume = Resource::new(&world, true, agent, &[("drbd_resource", "r0")]);
-        volume.expect("monitor", rc::NOT_RUNNING);
-        volume.expect("stop", rc::OK);
-        let refused = volume.run("promote");
-        assert_eq!(refused.rc, rc::ERR_GENERIC, "{refused:?}");
-        assert!(refused.reason.contains("crm-blockd"), "{}", refused.reason);
-    }
-}
-
-/// Returns the answer of blockd that r0 is up, with its role and the state of its disk.
-fn up(primary: bool, disk: &str) -> serde_json::Value {
-    serde_json::json!({"Status": [{
-        "name": "r0", "up": true, "primary": primary, "disk": disk, "device": "/dev/drbd0",
-        "generation": "1", "epoch": 1, "peers": [],
-        "counters": {"written": 0, "read": 0, "sent": 0, "received": 0},
-    }]})
-}
-
-/// Answers the next requests to blockd. `None` closes the connection, as a worker that dies.
-fn blockd(replies: Vec<Option<serde_json::Value>>) {
-    sh("mount -t tmpfs none /run && mkdir /run/crm");
-    let socket = UnixListener::bind(crm_proto::block::socket_path()).unwrap();
-    std::thread::spawn(move || {
-        // It is of a build without leases.
-        let known = socket.incoming().flatten().filter(|mut stream| {
-            let mut line = String::new();
-            BufReader::new(stream).read_line(&mut line).unwrap();
-            let unknown = line.contains("Usage");
-            if unknown {
-                writeln!(stream, r#"{{"Refused": {{"code": "invalid", "why": ""}}}}"#).unwrap();
-            }
-            !unknown
-        });
-        for (reply, mut stream) in replies.into_iter().zip(known) {
-            let Some(reply) = reply else { continue };
-            writeln!(stream, "{reply}").unwrap();
-        }
-    });
-}
-
-#[test]
-fn a_stop_succeeds_when_crmd_removes_the_replica_first() {
-    if !inside("a_stop_succeeds_when_crmd_removes_the_replica_first") {
-        return;
-    }
-    let refused = |code| Some(serde_json::json!({"Refused": {"code": code, "why": "refused"}}));
-    let (running, mut down) = (up(false, "UpToDate"), up(false, "Diskless"));
-    down["Status"][0]["up"] = false.into();
-    down["Status"][0]["device"] = serde_json::Value::Null;
-    let (running, ok) = (|| Some(running.clone()), Some("Ok".into()));
-    let stops = [
-        // Its demotion finds the replica down.
-        (vec![running(), refused("invalid"), Some(down)], rc::OK),
-        // The replica is gone after its demotion.
-        (vec![running(), ok, refused("unknown-volume"), refused("unknown-volume")], rc::OK),
-        // It still runs.
-        (vec![running(), refused("io"), running()], rc::ERR_GENERIC),
-    ];
-    blockd(stops.iter().flat_map(|(replies, _)| replies.clone()).collect());
-    let world = World::new();
-    let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
-    for (_, result) in stops {
-        volume.expect("stop", result);
-    }
-}
-
-#[test]
-fn a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker() {
-    if !inside("a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker") {
-        return;
-    }
-    // Each monitor looks again after it has set the score.
-    let twice = |primary, disk| vec![Some(up(primary, disk)); 2];
-    let (secondary, primary) = (twice(false, "Diskless"), twice(true, "Diskless"));
-    blockd([secondary, primary, vec![None], twice(true, "UpToDate")].concat());
-    let world = World::new();
-    let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
-    assert_eq!((volume.recurring().rc, world.score("r1")), (rc::OK, None));
-    assert_eq!(volume.recurring().rc, rc::FAILED_PROMOTED, "a primary that cannot work");
-    assert_eq!(volume.recurring().rc, rc::RUNNING_PROMOTED);
-}
-
-#[test]
-fn a_resync_that_ends_during_an_action_leaves_its_score() {
-    if !inside("a_resync_that_ends_during_an_action_leaves_its_score") {
-        return;
-    }
-    let mut in_sync = up(false, "UpToDate");
-    in_sync["Status"][0]["score"] = 1000.into();
-    blockd(vec![Some(up(false, "Inconsistent")), Some(in_sync.clone()), Some(in_sync)]);
-    let world = World::new();
-    let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
-    std::os::unix::fs::symlink(world.path("crmd.sock"), crm_proto::local::socket_path()).unwrap();
-    assert_eq!((volume.recurring().rc, world.score("r1")), (rc::OK, Some("1000".to_owned())));
-}
-
-#[test]
-fn a_volume_outlasts_a_pause_of_crmd() {
-    if !inside("a_volume_outlasts_a_pause_of_crmd") {
-        return;
-    }
-    blockd(vec![Some(up(false, "Diskless"))]);
-    let world = World::new();
-    let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
-    std::os::unix::fs::symlink(world.path("crmd.sock"), crm_proto::local::socket_path()).unwrap();
-    let mut paused = world.attrs.lock().unwrap();
-    paused.insert("master-r1".to_owned(), "1".to_owned());
-    let result = std::thread::scope(|scope| {
-        let monitor = scope.spawn(|| volume.recurring());
-        std::thread::sleep(Duration::from_secs(7));
-        drop(paused);
-        monitor.join().unwrap()
-    });
-    assert_eq!((result.rc, world.score("r1")), (rc::OK, None), "{result:?}");
 }
 
 /// LVM needs the device mapper, so scripts stand in for its commands. Like them, they refuse to
