@@ -15,12 +15,12 @@ use crm_proto::block::lease::Pass;
 use crm_replica::RequestId;
 use crm_replica::bitmap::{index, number};
 use crm_replica::client::{Content, Op};
-use fnv::FnvBuildHasher;
+use fnv::FnvHasher;
 use nix::poll::{PollFd, PollFlags, poll};
 use rustix::event::{EventfdFlags, eventfd};
 use rustls::Connection;
 use serde::{Deserialize, Serialize};
-use std::hash::BuildHasher;
+use std::hash::Hasher;
 use std::io::{self, ErrorKind};
 use std::net::TcpStream;
 use std::num::NonZeroU64;
@@ -63,8 +63,10 @@ pub(crate) struct Boot(NonZeroU64);
 impl Boot {
     /// Returns that of this machine.
     pub(crate) fn own() -> io::Result<Self> {
-        let hash = FnvBuildHasher::default().hash_one(crm_host::boot_id()?);
-        Ok(Self(NonZeroU64::MIN | hash))
+        // Each build must get the same number, which `Hash` for a string does not promise.
+        let mut hasher = FnvHasher::default();
+        hasher.write(crm_host::boot_id()?.as_bytes());
+        Ok(Self(NonZeroU64::MIN | hasher.finish()))
     }
 }
 
