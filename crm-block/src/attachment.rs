@@ -464,7 +464,8 @@ impl Attachment {
 
     /// Begins a use, with its threads.
     fn begin(&self, state: &mut State, tenure: Tenure) -> io::Result<()> {
-        let (current, id) = (Use::new(state.note.unflushed)?, tenure.wish.id);
+        let current = Use::new(state.note.unflushed)?;
+        let id = tenure.wish.id;
         let own = self.this.upgrade().ok_or_else(|| io::Error::other("the volume is detached"))?;
         if state.note.spec.auto_promote {
             let own = Arc::clone(&own);

@@ -60,10 +60,11 @@ fn a_stop_succeeds_when_crmd_removes_the_replica_first() {
         return;
     }
     let refused = |code| Some(serde_json::json!({"Refused": {"code": code, "why": "refused"}}));
-    let (running, mut down) = (up(false, "UpToDate"), up(false, "Diskless"));
+    let mut down = up(false, "Diskless");
     down["Status"][0]["up"] = false.into();
     down["Status"][0]["device"] = serde_json::Value::Null;
-    let (running, ok) = (|| Some(running.clone()), Some("Ok".into()));
+    let running = || Some(up(false, "UpToDate"));
+    let ok = Some("Ok".into());
     let stops = [
         // Its demotion finds the replica down.
         (vec![running(), refused("invalid"), Some(down)], rc::OK),
@@ -87,7 +88,8 @@ fn a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker() {
     }
     // Each monitor looks again after it has set the score.
     let twice = |primary, disk| vec![Some(up(primary, disk)); 2];
-    let (secondary, primary) = (twice(false, "Diskless"), twice(true, "Diskless"));
+    let secondary = twice(false, "Diskless");
+    let primary = twice(true, "Diskless");
     blockd([secondary, primary, vec![None], twice(true, "UpToDate")].concat());
     let world = World::new();
     let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);

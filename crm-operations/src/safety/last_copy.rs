@@ -132,9 +132,11 @@ pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) ->
 /// Returns the volumes that too few replicas are left for without these nodes. The planner does not
 /// see that: a client keeps its promotion score, and so does a replica without a majority.
 pub(super) fn unserved<'p>(picture: &'p Picture<'_>, without: &[&str], way: Way) -> Vec<&'p str> {
-    let (status, managers) = (picture.reply, managers(picture));
+    let status = picture.reply;
+    let managers = managers(picture);
     let is_unserved = |volume: &&Volume| {
-        let (manager, options) = (managers.get(volume.name.as_str()), &volume.options);
+        let manager = managers.get(volume.name.as_str());
+        let options = &volume.options;
         let near = Vec::from_iter(volume.near().map(|replica| replica.node.as_str()));
         // Otherwise the planner sees by the scores that no replica is left.
         let matters = match manager.filter(|_| !options.auto_promote()) {
