@@ -93,6 +93,7 @@ pub fn was_unanswered(failure: &OpResult) -> bool {
 /// be restarting after a crash. A request that is lost with a worker goes to the next one: all that
 /// this agent sends can be repeated.
 fn ask(context: &Context, request: &Request, away: Duration) -> Result<Reply, Refusal> {
+    let away = if has_run() { away.max(AWAY) } else { away };
     let mut until = Instant::now() + away.min(context.left());
     let mut lost = false;
     loop {
@@ -111,6 +112,12 @@ fn ask(context: &Context, request: &Request, away: Duration) -> Result<Reply, Re
             }
         }
     }
+}
+
+/// Returns whether blockd has run since the boot. If its socket then refuses, the next worker may
+/// be starting, with the volumes as they were.
+fn has_run() -> bool {
+    socket_path().exists()
 }
 
 /// Returns whether the other side of a connection has died.
@@ -160,11 +167,15 @@ pub(super) fn use_of(context: &Context, volume: &str) -> Result<Option<Usage>, F
 
 /// Returns the devices of the volumes that can be used here. There are none without blockd.
 pub(super) fn devices() -> Vec<String> {
-    let of = |request| match DaemonConnection::call(&socket_path(), Some(AWAY), &request) {
-        Ok(Reply::Status(all)) => all.into_iter().filter_map(|status| status.device).collect(),
-        Ok(Reply::Usage(all)) => all.into_iter().filter_map(|usage| usage.device).collect(),
-        Ok(Reply::Ok | Reply::Refused { .. } | Reply::Disk(_) | Reply::Held(_)) | Err(_) => {
-            Vec::new()
+    let until = Instant::now() + AWAY;
+    let of = |request| loop {
+        match DaemonConnection::call(&socket_path(), Some(AWAY), &request) {
+            Ok(Reply::Status(all)) => break all.into_iter().filter_map(|s| s.device).collect(),
+            Ok(Reply::Usage(all)) => break all.into_iter().filter_map(|u| u.device).collect(),
+            Err(CallError::Connect { .. }) if has_run() && Instant::now() < until => pause(),
+            Ok(Reply::Ok | Reply::Refused { .. } | Reply::Disk(_) | Reply::Held(_)) | Err(_) => {
+                break Vec::new();
+            }
         }
     };
     [of(Request::Status { volume: None }), of(Request::Usage { volume: None })].concat()
@@ -339,7 +350,7 @@ fn settle(context: &Context, volume: &str) -> Result<VolumeStatus, Failure> {
     // The watch fails when no event comes in time, and at a reload of blockd. A failed start would
     // stop a replica that works, so the status has to be enough then. It fails if blockd has gone.
     watch_until(volume, until).unwrap_or_default();
-    Ok(status(context, volume, AWAY)?)
+    Ok(status(context, volume, REPLACED.min(context.left() / 2))?)
 }
 
 /// Follows the events of blockd until the volume has settled, or the time is over.
