@@ -247,6 +247,18 @@ impl State {
         current.completions.remove(&id)
     }
 
+    /// Returns what [`Note::unflushed`] has to be now.
+    fn holder_of_unflushed(&self) -> Option<Boot> {
+        let Some(current) = self.current.as_ref().filter(|own| own.inherited.is_none()) else {
+            return self.note.unflushed;
+        };
+        match &current.route {
+            _ if !current.client.keeps_writes() => None,
+            Some(route) if current.client.is_repaired() => route.boot,
+            Some(_) | None => self.note.unflushed,
+        }
+    }
+
     fn why_unserved(&self) -> String {
         let granted = self.current.as_ref().filter(|own| own.standing == Standing::Granted);
         match (granted, &self.note.spec.lease.server) {
@@ -440,25 +452,23 @@ impl Attachment {
         self.store(state);
     }
 
-    /// Stores the end of a use. Without that, the next worker finds that it has lost its lease.
-    fn store(&self, state: &State) {
-        if let Err(error) = self.around.places.keep_attachment(&self.name, &state.note) {
+    /// Stores the note, and returns whether that has worked. If the end of a use is not stored, the
+    /// next worker finds that it has lost its lease.
+    fn store(&self, state: &State) -> bool {
+        let stored = self.around.places.keep_attachment(&self.name, &state.note);
+        if let Err(error) = &stored {
             tracing::warn!(volume = self.name, %error, "cannot store the state of this run");
         }
+        stored.is_ok()
     }
 
-    /// Stores which server has the writes that are not flushed.
+    /// Stores which server has the writes that are not flushed. If that fails, the note keeps what
+    /// the next worker would find.
     fn note_unflushed(&self, state: &mut State) {
-        let Some(current) = state.current.as_ref().filter(|own| own.inherited.is_none()) else {
-            return;
-        };
-        let holder = match &current.route {
-            _ if !current.client.keeps_writes() => None,
-            Some(route) if current.client.is_repaired() => route.boot,
-            Some(_) | None => return,
-        };
-        if std::mem::replace(&mut state.note.unflushed, holder) != holder {
-            self.store(state);
+        let before = state.note.unflushed;
+        state.note.unflushed = state.holder_of_unflushed();
+        if state.note.unflushed != before && !self.store(state) {
+            state.note.unflushed = before;
         }
     }
 
@@ -496,7 +506,7 @@ impl Attachment {
         let on_route =
             |current: &&mut Use| current.route.as_ref().is_some_and(|r| r.number == route);
         let Some(current) = state.current.as_mut().filter(on_route) else { return };
-        let Some(result) = answer else { return current.disconnect() };
+        let Some(mut result) = answer else { return current.disconnect() };
         (current.active, current.stuck) = (Instant::now(), None);
         if current.client.keeps_writes() {
             current.unflushed_at = Some(current.active);
@@ -514,6 +524,12 @@ impl Attachment {
         // A flush leaves the note until writes pause, or a database would store it all the time.
         if has_inherited || current.client.keeps_writes() {
             self.note_unflushed(&mut state);
+            let is_noted =
+                state.holder_of_unflushed().is_none_or(|b| state.note.unflushed == Some(b));
+            if !is_noted && matches!(result, Ok(None)) {
+                // The next worker would not notice the loss of these writes.
+                result = Err(io::Error::other("unflushed writes cannot be noted in /run"));
+            }
         }
         drop(state);
         done.into_iter().zip([result]).for_each(|(done, result)| done(result));

@@ -4,12 +4,15 @@
 use crate::disk::Disk;
 use crm_host::{boot_id, durable, paths};
 use crm_proto::block::{ReplicaSpec, VolumeSpec};
+use crm_replica::bitmap::number;
 use crm_replica::{Config, Generation, Resume, meta};
 use ring::rand::{SecureRandom, SystemRandom};
+use rustix::fs::FallocateFlags;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Permissions of the files. They hold no secrets.
@@ -309,10 +312,7 @@ impl Places {
             primary: resume.primary,
             up_to_date: resume.up_to_date,
         };
-        let path = self.note(volume);
-        let new = durable::unfinished(&path);
-        fs::write(&new, serde_json::to_vec(&note)?)?;
-        fs::rename(&new, &path)
+        replace_note(&self.note(volume), serde_json::to_vec(&note)?)
     }
 
     fn attachment(&self, volume: &str) -> PathBuf {
@@ -321,10 +321,7 @@ impl Places {
 
     /// Stores the state of a volume with leases for the next process, until the next boot.
     pub(crate) fn keep_attachment(&self, volume: &str, note: &impl Serialize) -> io::Result<()> {
-        let path = self.attachment(volume);
-        let new = durable::unfinished(&path);
-        fs::write(&new, serde_json::to_vec(&(boot_id()?, note))?)?;
-        fs::rename(&new, &path)
+        replace_note(&self.attachment(volume), serde_json::to_vec(&(boot_id()?, note))?)
     }
 
     /// Returns all of those. One that cannot be read is left out, as after a boot.
@@ -367,7 +364,7 @@ pub(crate) fn need_space(file: &File, bytes: u64) -> io::Result<()> {
 pub(crate) fn reserve(file: &File, len: u64) -> io::Result<()> {
     let before = file.metadata()?.len();
     need_space(file, len.saturating_sub(before))?;
-    match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, len) {
+    match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len) {
         Err(rustix::io::Errno::OPNOTSUPP) if before < len => file.set_len(len),
         Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
         Err(error) => file.set_len(before).and_then(|()| Err(error.into())),
@@ -387,6 +384,23 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
         return Ok(());
     }
     durable::replace(path, bytes, MODE)
+}
+
+/// Replaces a run note. If `/run` is full, it is written over the old one, whose last page mostly
+/// has room. The next worker would else trust an old state.
+fn replace_note(path: &Path, mut json: Vec<u8>) -> io::Result<()> {
+    let new = durable::unfinished(path);
+    match fs::write(&new, &json).and_then(|()| fs::rename(&new, path)) {
+        Err(error) if error.kind() == io::ErrorKind::StorageFull && path.exists() => {
+            let file = File::options().write(true).open(path)?;
+            let old_len = usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
+            json.resize(json.len().max(old_len), b' ');
+            // If there is no room, this fails before a byte of the old note has changed.
+            rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE, 0, number(json.len()))?;
+            file.write_all_at(&json, 0)
+        }
+        other => other,
+    }
 }
 
 /// Returns the mask of the replicas for which `so` holds.

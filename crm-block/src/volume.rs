@@ -64,6 +64,7 @@ struct Core {
     /// Where the metadata is on the disk; `None` = it is in files.
     area: Option<Area>,
     noted: Option<Resume>,
+    has_note_failed: bool,
     stopped: bool,
 }
 
@@ -165,6 +166,7 @@ impl Volume {
             active: 0,
             area: ledger.area(),
             noted: None,
+            has_note_failed: false,
             stopped: false,
         };
         let (zeroes_cheaply, discards) = (data.disk.zeroes_cheaply(), data.disk.discards());

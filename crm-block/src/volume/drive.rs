@@ -10,7 +10,7 @@ use crate::data::Reader;
 use crate::front::{Buffer, Completion};
 use crm_proto::block as proto;
 use crm_replica::event::Read;
-use crm_replica::{Effect, Event, ReplicaId, bitmap};
+use crm_replica::{Effect, Event, ReplicaId, Resume, bitmap};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::Ordering;
@@ -72,15 +72,24 @@ impl Volume {
         }
         let resume = core.engine.resume();
         if core.noted != Some(resume) && !core.stopped {
-            core.noted = Some(resume);
-            if let Err(error) = self.places.keep_note(&self.name, &self.boot, resume) {
-                tracing::error!(volume = self.name, %error, "cannot store the state of this run");
-            }
+            self.keep_note(core, resume);
         }
         if let Some(at) = core.engine.deadline().filter(|at| *at < core.wakes) {
             core.wakes = at;
             self.timer.wake();
         }
+    }
+
+    /// Stores the state for the next worker. After a failure, each turn tries again.
+    fn keep_note(&self, core: &mut Core, resume: Resume) {
+        let stored = self.places.keep_note(&self.name, &self.boot, resume);
+        if let Err(error) = &stored
+            && !core.has_note_failed
+        {
+            tracing::error!(volume = self.name, %error, "cannot store the state of this run");
+        }
+        core.has_note_failed = stored.is_err();
+        core.noted = stored.is_ok().then_some(resume);
     }
 
     #[expect(clippy::too_many_lines, reason = "one line for each effect")]

@@ -35,10 +35,14 @@ def replace_worker(o: Owner, signal: str) -> None:
           lambda: o.cluster.daemons("gamma").get("worker") not in (None, before["worker"]))
 
 
-def lose_writes(o: Owner, signal: str) -> None:
+def lose_writes(o: Owner, signal: str, is_run_full: bool = False) -> None:
     promote_client(o)
+    if is_run_full:
+        o.must("mount -o remount,size=16M /run", "gamma")
+        need(o.do("cat /dev/zero >/run/filler", "gamma").code != 0, "/run does not get full")
     data = write_without_flush(o, 1)
     o.machines.off(*PAIR)
+    o.must("rm -f /run/filler", "gamma")
     replace_worker(o, signal)
     for node in PAIR:
         o.cluster.boot(node)
@@ -55,6 +59,12 @@ def client_is_reloaded_in_a_power_cut(o: Owner) -> None:
 def client_crashes_in_a_power_cut(o: Owner) -> None:
     """The same, but the worker cannot hand anything over."""
     lose_writes(o, "KILL")
+
+
+@case("own")
+def client_writes_while_run_is_full(o: Owner) -> None:
+    """The same, and there is no room for another file that notes the writes."""
+    lose_writes(o, "KILL", is_run_full=True)
 
 
 @case("own")
