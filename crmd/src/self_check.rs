@@ -149,8 +149,9 @@ impl SelfCheck {
         loop {
             sleep(PACE).await;
             let state = state(handle);
-            let mut replicas = state.cib.volumes.iter().flat_map(|volume| &volume.replicas);
-            let answer = if replicas.any(|replica| replica.node == self.me) {
+            let has_volumes = !state.is_witness(&self.me)
+                && state.cib.volumes.iter().any(|volume| volume.is_on(&self.me));
+            let answer = if has_volumes {
                 timeout(ANSWER_LIMIT, volumes()).await.ok().and_then(Result::ok)
             } else {
                 Some(Vec::new())

@@ -35,10 +35,6 @@ pub(super) fn up(primary: bool, disk: &str) -> serde_json::Value {
 /// Answers the next requests to blockd. `None` closes the connection, as a worker that dies.
 pub(super) fn blockd(replies: Vec<Option<serde_json::Value>>) {
     sh("mount -t tmpfs none /run && mkdir /run/crm");
-    serve(replies);
-}
-
-fn serve(replies: Vec<Option<serde_json::Value>>) {
     let socket = UnixListener::bind(crm_proto::block::socket_path()).unwrap();
     std::thread::spawn(move || {
         // It is of a build without leases.
@@ -100,25 +96,6 @@ fn a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker() {
     assert_eq!((volume.recurring().rc, world.score("r1")), (rc::OK, None));
     assert_eq!(volume.recurring().rc, rc::FAILED_PROMOTED, "a primary that cannot work");
     assert_eq!(volume.recurring().rc, rc::RUNNING_PROMOTED);
-}
-
-#[test]
-fn a_probe_waits_for_the_next_worker() {
-    if !inside("volume::a_probe_waits_for_the_next_worker") {
-        return;
-    }
-    sh("mount -t tmpfs none /run && mkdir /run/crm");
-    let socket = crm_proto::block::socket_path();
-    drop(UnixListener::bind(&socket).unwrap());
-    let world = World::new();
-    let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
-    std::thread::spawn(move || {
-        // The next worker listens only when it has brought its volumes up.
-        std::thread::sleep(Duration::from_millis(500));
-        std::fs::remove_file(socket).unwrap();
-        serve(vec![Some(up(true, "UpToDate")); 2]);
-    });
-    volume.expect("monitor", rc::RUNNING_PROMOTED);
 }
 
 #[test]

@@ -162,6 +162,16 @@ fn forbid_promotion(node: &mut NodeStatus, primitive: &str) {
     node.attrs.insert(format!("master-{primitive}"), "-INFINITY".to_owned());
 }
 
+/// Keeps a resource from starting or being promoted on a node. Returns false if it serves there.
+fn bar_takeover(observed: &mut NodeStatus, prim: &Prim<'_>, node: &str, now_ms: u64) -> bool {
+    match prim.role_on(node) {
+        None => fail_start(observed, prim, now_ms),
+        Some(Role::Unpromoted) => forbid_promotion(observed, &prim.primitive.id),
+        Some(_) => return false,
+    }
+    true
+}
+
 /// The planner's input without some members.
 struct Without {
     situation: Situation,
@@ -235,6 +245,7 @@ impl<'p> Safety<'p> {
         let mut barred = self.bar_without_secrets(&mut input.status);
         barred.extend(self.bar_without_space(&mut input.status));
         barred.extend(self.bar_without_device(&mut input.status));
+        barred.extend(self.bar_without_blockd(&mut input.status));
         let plan = plan_in(&input.situation, &reply.state.cib, &input.status, reply.now_ms);
         let mut after = planned(self.picture, &plan);
         for part in self.held_back(&input, &plan) {
@@ -364,13 +375,10 @@ impl<'p> Safety<'p> {
             let found = findings(&reply.state, node);
             let Some(full) = found.iter().find(|f| f.kind == Kind::DataFull) else { continue };
             for (part, prim) in parts(self.picture) {
-                match prim.role_on(node) {
-                    None => fail_start(observed, prim, reply.now_ms),
-                    Some(Role::Unpromoted) => forbid_promotion(observed, &prim.primitive.id),
-                    Some(_) => continue,
+                if bar_takeover(observed, prim, node, reply.now_ms) {
+                    let text = format!("{} on {node} is full", full.name);
+                    barred.push((part, Reason { code: Lack::Space, text }));
                 }
-                let text = format!("{} on {node} is full", full.name);
-                barred.push((part, Reason { code: Lack::Space, text }));
             }
         }
         barred
@@ -389,6 +397,29 @@ impl<'p> Safety<'p> {
                 for (part, prim) in parts(self.picture).filter(needs) {
                     fail_start(observed, prim, reply.now_ms);
                     let text = format!("{node} has no device of volume {}", volume.name);
+                    barred.push((part, Reason { code: Lack::Place, text }));
+                }
+            }
+        }
+        barred
+    }
+
+    /// Keeps all uses of volumes away from nodes whose blockd does not answer.
+    fn bar_without_blockd(&self, status: &mut Status) -> Vec<(Part<'p>, Reason)> {
+        let reply = self.picture.reply;
+        let uses_volume = |(_, prim): &(Part<'_>, &Prim<'_>)| {
+            let primitive = &prim.primitive;
+            volume_of(&primitive.agent.to_string(), |name| primitive.params.get(name)).is_some()
+                || primitive.disks().next().is_some()
+                || reply.state.cib.volumes.iter().any(|volume| promotes_by_use(prim, volume))
+        };
+        let is_silent =
+            |node: &str| findings(&reply.state, node).iter().any(|f| f.kind == Kind::BlockdSilent);
+        let mut barred = Vec::new();
+        for (node, observed) in status.nodes.iter_mut().filter(|(node, _)| is_silent(node)) {
+            for (part, prim) in parts(self.picture).filter(uses_volume) {
+                if bar_takeover(observed, prim, node, reply.now_ms) {
+                    let text = format!("crm-blockd on {node} does not answer");
                     barred.push((part, Reason { code: Lack::Place, text }));
                 }
             }

@@ -2,7 +2,7 @@
 import time
 
 from kit import status as st
-from kit.host import until
+from kit.host import until, within
 
 from .case import case
 from .divergence import write
@@ -137,6 +137,19 @@ def safe_knows_who_has_a_device(o: Owner) -> None:
     code, said = o.do("crm safe beta")
     need(code and "gamma has no device" in said, f"it counts on gamma: {said}")
     o.must("crm resource clear files && crm safe beta")
+
+
+@case("own")
+def safe_knows_a_dead_client(o: Owner) -> None:
+    """The only other place for the file system is a client whose blockd has ended."""
+    mount_by_use(o, "alpha")
+    o.must("crm resource ban files beta")
+    o.insist("crm safe alpha")
+    end_blockd(o, "gamma")
+    need(within(30, lambda: "crm-blockd on gamma does not answer" in o.do("crm safe alpha").text),
+         "it counts on gamma")
+    need(o.do("crm node standby alpha").code, "the standby is accepted")
+    need_service(o)
 
 
 def serve_without_beta(o: Owner) -> None:
