@@ -9,7 +9,7 @@
 //! running worker instead of starting one. Two locks in the run directory ensure that there is at
 //! most one keeper and one worker, in whatever order they die:
 //!
-//! - `keeper.lock` is held by the keeper as long as it runs.
+//! - `keeper.lock` is held by the keeper as long as it runs. Agents wait for a worker meanwhile.
 //! - `worker.lock` is the right to serve. The keeper takes it before it starts a worker, and passes
 //!   it on with the last message of the hand-over. A worker that does not get this message exits
 //!   before it has touched anything. So while the lock is taken, a worker is running. A keeper that

@@ -38,3 +38,9 @@ pub fn data_dir() -> PathBuf {
 pub fn run_dir() -> PathBuf {
     from_environment("CRM_RUN_DIR", "/run/crm".into())
 }
+
+/// Returns the file that the keeper of `crm-blockd` locks as long as it runs.
+#[must_use]
+pub fn keeper_lock() -> PathBuf {
+    run_dir().join("keeper.lock")
+}

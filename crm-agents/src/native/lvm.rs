@@ -44,8 +44,8 @@ struct Lvm {
 impl Lvm {
     /// A group on replicated volumes is also visible on their disks, and LVM refuses to work with
     /// duplicates. So it gets only the devices of the volumes, if the whole group is on them.
-    fn for_group(group: &str) -> Self {
-        let devices = Some(volume::devices().join(",")).filter(|list| !list.is_empty());
+    fn for_group(context: &Context, group: &str) -> Self {
+        let devices = Some(volume::devices(context).join(",")).filter(|list| !list.is_empty());
         let limited = Self { devices };
         let missing = ["--foreign", "--noheadings", "-o", "vg_missing_pv_count", group];
         let whole = limited.devices.is_some()
@@ -75,7 +75,7 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
         (Action::Start, _) => start(context, &group, &target, tag.as_deref())?,
         (Action::Stop, None) => {}
         (Action::Stop, Some(_)) => {
-            let lvm = Lvm::for_group(&group);
+            let lvm = Lvm::for_group(context, &group);
             lvm.run("lvchange", &["--activate", "n", &target])?;
             if let Some(tag) = tag
                 && active(&group, None)?.is_empty()
@@ -103,7 +103,7 @@ fn active(group: &str, volume: Option<&str>) -> Result<Vec<String>, Failure> {
 }
 
 fn start(context: &Context, group: &str, target: &str, tag: Option<&str>) -> Result<(), Failure> {
-    let lvm = Lvm::for_group(group);
+    let lvm = Lvm::for_group(context, group);
     if lvm.devices.is_none() {
         // The disk may have appeared since LVM has last looked.
         tool("pvscan", &["--cache"])?;

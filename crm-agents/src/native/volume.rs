@@ -8,6 +8,7 @@ use crm_proto::block::{
     Connection, DiskState, Event, PeerStatus, Reply, Request, Usage, VolumeStatus, socket_path,
 };
 use crm_proto::connection::{CallError, DaemonConnection};
+use std::fs::{File, TryLockError};
 use std::time::{Duration, Instant};
 
 /// How long a start waits for the peers, so that the first promotion score is right.
@@ -90,11 +91,12 @@ pub fn was_unanswered(failure: &OpResult) -> bool {
 }
 
 /// Sends one request to blockd. If blockd is not running, waits for it up to `away`, because it may
-/// be restarting after a crash. A request that is lost with a worker goes to the next one: all that
-/// this agent sends can be repeated.
+/// be restarting after a crash. While its keeper runs, the next worker gets half of the action's
+/// time. A request that is lost with a worker goes to that one: all that this agent sends can be
+/// repeated.
 fn ask(context: &Context, request: &Request, away: Duration) -> Result<Reply, Refusal> {
-    let away = if has_run() { away.max(AWAY) } else { away };
     let mut until = Instant::now() + away.min(context.left());
+    let for_a_worker = Instant::now() + context.left() / 2;
     let mut lost = false;
     loop {
         let limit = context.left().max(ANSWER);
@@ -104,8 +106,10 @@ fn ask(context: &Context, request: &Request, away: Duration) -> Result<Reply, Re
             Err(error) if is_broken(&error) && !lost => {
                 (lost, until) = (true, Instant::now() + REPLACED.min(context.left() / 2));
             }
-            Err(error) if is_broken(&error) && Instant::now() < until => pause(),
-            Err(CallError::Connect { .. }) if Instant::now() < until => pause(),
+            Err(error) if is_gone(&error) && Instant::now() < until => pause(),
+            Err(error) if is_gone(&error) && Instant::now() < for_a_worker && has_keeper() => {
+                pause()
+            }
             Err(error) => {
                 let cause = std::error::Error::source(&error).map(|e| format!(": {e}"));
                 return Err(Refusal::Away(format!("{error}{}", cause.unwrap_or_default())));
@@ -114,10 +118,16 @@ fn ask(context: &Context, request: &Request, away: Duration) -> Result<Reply, Re
     }
 }
 
-/// Returns whether blockd has run since the boot. If its socket then refuses, the next worker may
-/// be starting, with the volumes as they were.
-fn has_run() -> bool {
-    socket_path().exists()
+/// Returns whether the keeper of blockd runs. If no worker answers then, the next one is coming,
+/// and will have the volumes as they were.
+fn has_keeper() -> bool {
+    let lock = File::open(crm_host::paths::keeper_lock());
+    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+/// Returns whether a request has failed for want of a worker.
+fn is_gone(error: &CallError) -> bool {
+    is_broken(error) || matches!(error, CallError::Connect { .. })
 }
 
 /// Returns whether the other side of a connection has died.
@@ -166,13 +176,13 @@ pub(super) fn use_of(context: &Context, volume: &str) -> Result<Option<Usage>, F
 }
 
 /// Returns the devices of the volumes that can be used here. There are none without blockd.
-pub(super) fn devices() -> Vec<String> {
-    let until = Instant::now() + AWAY;
+pub(super) fn devices(context: &Context) -> Vec<String> {
+    let until = Instant::now() + REPLACED.min(context.left() / 2);
     let of = |request| loop {
         match DaemonConnection::call(&socket_path(), Some(AWAY), &request) {
             Ok(Reply::Status(all)) => break all.into_iter().filter_map(|s| s.device).collect(),
             Ok(Reply::Usage(all)) => break all.into_iter().filter_map(|u| u.device).collect(),
-            Err(CallError::Connect { .. }) if has_run() && Instant::now() < until => pause(),
+            Err(error) if is_gone(&error) && Instant::now() < until && has_keeper() => pause(),
             Ok(Reply::Ok | Reply::Refused { .. } | Reply::Disk(_) | Reply::Held(_)) | Err(_) => {
                 break Vec::new();
             }
@@ -350,7 +360,7 @@ fn settle(context: &Context, volume: &str) -> Result<VolumeStatus, Failure> {
     // The watch fails when no event comes in time, and at a reload of blockd. A failed start would
     // stop a replica that works, so the status has to be enough then. It fails if blockd has gone.
     watch_until(volume, until).unwrap_or_default();
-    Ok(status(context, volume, REPLACED.min(context.left() / 2))?)
+    Ok(status(context, volume, AWAY)?)
 }
 
 /// Follows the events of blockd until the volume has settled, or the time is over.

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Longest pause between two starts.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// The pause is reset after a worker has run this long.
+/// The pause is reset after a worker has run this long, and by a reload.
 const STEADY: Duration = Duration::from_secs(10);
 /// Interval between two checks of a worker that is starting or ending.
 const LOOK: Duration = Duration::from_millis(100);
@@ -76,12 +76,23 @@ impl Worker {
     }
 }
 
+/// Takes the keeper's lock. An agent holds it for a moment, when it looks whether a keeper runs.
+fn take(lock: &File) -> Result<(), TryLockError> {
+    let until = Instant::now() + LOOK;
+    loop {
+        match lock.try_lock() {
+            Err(TryLockError::WouldBlock) if Instant::now() < until => std::thread::yield_now(),
+            taken => return taken,
+        }
+    }
+}
+
 impl Keeper {
     pub(super) fn new() -> io::Result<Self> {
         let run_dir = crm_host::paths::run_dir();
         fs::create_dir_all(&run_dir)?;
-        let lock = File::create(run_dir.join("keeper.lock"))?;
-        if let Err(error) = lock.try_lock() {
+        let lock = File::create(crm_host::paths::keeper_lock())?;
+        if let Err(error) = take(&lock) {
             tracing::error!(run_dir = %run_dir.display(), "another keeper runs here");
             return Err(error.into());
         }
@@ -111,7 +122,8 @@ impl Keeper {
                 tracing::info!(?status, "worker ended");
                 return Ok(status.map_or(ExitCode::SUCCESS, exit_code));
             }
-            if started.elapsed() >= STEADY {
+            let is_reload = status.and_then(|end| end.signal()) == Some(Signal::SIGHUP as i32);
+            if is_reload || started.elapsed() >= STEADY {
                 pause = Duration::ZERO;
             }
             let deposits = self.deposits.len();

@@ -3,7 +3,7 @@ from . import (aliases, blank_sources, comebacks, damage, deletion, devices, div
                files, former_disks, former_nodes, half_copies, identity, last_copies, late_disks,
                late_force, late_removal, late_swaps, lost_blocks, lost_devices, meanwhile, mishaps,
                missed_removal, mounts, namesakes, new_cluster, no_room, no_serial, own_writes,
-               primaries, recovered, rejoined, restore, returns, reuse, rollbacks, rules,
+               primaries, recovered, rejoined, reloads, restore, returns, reuse, rollbacks, rules,
                second_copies, small_disks, stale_disks, strangers, streams, survivors, swaps,
                uncompared, unflushed)
 from .case import CASES
@@ -13,6 +13,6 @@ __all__ = ["CASES", "aliases", "blank_sources", "comebacks", "damage", "deletion
            "identity", "last_copies", "late_disks", "late_force", "late_removal", "late_swaps",
            "lost_blocks", "lost_devices", "meanwhile", "mishaps", "missed_removal", "mounts",
            "namesakes", "new_cluster", "no_room", "no_serial", "own_writes", "primaries",
-           "recovered", "rejoined", "restore", "returns", "reuse", "rollbacks", "rules",
+           "recovered", "rejoined", "reloads", "restore", "returns", "reuse", "rollbacks", "rules",
            "second_copies", "small_disks", "stale_disks", "strangers", "streams", "survivors",
            "swaps", "uncompared", "unflushed"]
