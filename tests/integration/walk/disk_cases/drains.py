@@ -148,8 +148,7 @@ def safe_knows_a_dead_client(o: Owner) -> None:
     end_blockd(o, "gamma")
     need(within(30, lambda: "crm-blockd on gamma does not answer" in o.do("crm safe alpha").text),
          "it counts on gamma")
-    need(o.do("crm node standby alpha").code, "the standby is accepted")
-    need_service(o)
+    need("this stops files" in o.must("crm node standby alpha"), "the standby does not warn")
 
 
 def serve_without_beta(o: Owner) -> None:
