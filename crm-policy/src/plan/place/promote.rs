@@ -3,7 +3,7 @@
 use super::pull::{Pull, Table, settled, share};
 use super::seats::{Standing, merge_sort};
 use crate::plan::Rule;
-use crate::plan::model::{CloneInfo, Kind, Model, NoQuorum, NodeIx, RscIx};
+use crate::plan::model::{CloneInfo, ColocIx, Kind, Model, NoQuorum, NodeIx, RscIx};
 use crm_core::cib::{Role, Score, volume_of};
 use std::cmp::Ordering;
 
@@ -302,6 +302,25 @@ impl<'a> Model<'a> {
         roles.max().unwrap_or(Role::Stopped)
     }
 
+    /// Returns whether a replica has taken over from a node in maintenance, which is back. What is
+    /// active on both is not managed, so it keeps the device open here. A demotion and the stop
+    /// after it would fail. The data plane lets only one of the two write.
+    fn is_held_beside_unmanaged(&self, clone: RscIx, instance: RscIx, node: NodeIx) -> bool {
+        let is_stuck_here = |leaf: &RscIx| {
+            !self.movable(*leaf) && self.rscs[*leaf].active.iter().any(|seen| seen.node == node)
+        };
+        let holds_it = |ix: &ColocIx| {
+            let c = self.colocs[*ix];
+            c.primary_role == Some(Role::Promoted)
+                && c.score == Score::INF
+                && self.leaves(c.dependent).iter().any(is_stuck_here)
+        };
+        let is_kept = |other: &RscIx| self.fixed_role(*other) == Some(Role::Promoted);
+        self.is_replica(instance)
+            && self.rscs[clone].children.iter().any(is_kept)
+            && self.with_this_list(clone).iter().any(holds_it)
+    }
+
     /// Returns whether the instance may be promoted on its node, or why not.
     fn verdict(
         &self,
@@ -324,7 +343,8 @@ impl<'a> Model<'a> {
             }
             return Err(("not-promotable", "no promotion score allows it"));
         }
-        if !room.in_clone && self.managed(clone) {
+        let stays = || promoted && self.is_held_beside_unmanaged(clone, instance, node);
+        if !room.in_clone && self.managed(clone) && !stays() {
             return Err(("promoted-max", "enough instances are promoted"));
         }
         if leaves.iter().any(|l| self.rscs[*l].assigned.is_none()) {
