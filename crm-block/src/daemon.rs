@@ -469,6 +469,7 @@ impl Daemon {
 
     /// Defines a volume that this node does not know. Leaves no files behind if it is refused.
     fn define_new(&self, told: &VolumeSpec, spec: &VolumeSpec) -> Result<(), Refused> {
+        self.places.check_definition(&spec.name)?;
         if self.places.meta(&spec.name).exists() {
             attach::check(&self.places, spec)?;
             self.places.save(spec)?;

@@ -190,25 +190,32 @@ impl Places {
         self.run.join("block").join(format!("{volume}.run"))
     }
 
-    /// Reads all definitions, each with whether the volume is to be up.
+    /// Reads all definitions, each with whether the volume is to be up. One that cannot be read is
+    /// left out, so that the other volumes run.
     pub(crate) fn definitions(&self) -> io::Result<Vec<(VolumeSpec, bool)>> {
         let mut all = Vec::new();
         for entry in fs::read_dir(self.data.join("volumes"))? {
             let path = entry?.path();
             if path.extension().is_some_and(|e| e == "json") {
-                let spec: VolumeSpec =
-                    serde_json::from_slice(&fs::read(&path)?).map_err(|error| {
-                        io::Error::new(
-                            io::ErrorKind::InvalidData,
-                            format!("{}: {error}", path.display()),
-                        )
-                    })?;
-                let up = self.up_mark(&spec.name).exists();
-                all.push((spec, up));
+                match read_definition(&path) {
+                    Ok(spec) => {
+                        let up = self.up_mark(&spec.name).exists();
+                        all.push((spec, up));
+                    }
+                    Err(error) => tracing::error!(%error, "a definition is left out"),
+                }
             }
         }
         all.sort_by(|a, b| a.0.name.cmp(&b.0.name));
         Ok(all)
+    }
+
+    /// Fails if a volume has a definition that cannot be read. It must not be taken for a new one.
+    pub(crate) fn check_definition(&self, volume: &str) -> io::Result<()> {
+        match read_definition(&self.definition(volume)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn save(&self, spec: &VolumeSpec) -> io::Result<()> {
@@ -346,6 +353,11 @@ impl Places {
     pub(crate) fn drop_note(&self, volume: &str) -> io::Result<()> {
         remove(&self.note(volume))
     }
+}
+
+fn read_definition(path: &Path) -> io::Result<VolumeSpec> {
+    let read = || Ok::<_, io::Error>(serde_json::from_slice(&fs::read(path)?)?);
+    read().map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
 /// Fails unless the file system of `file` has `bytes` free.
