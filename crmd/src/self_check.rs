@@ -5,7 +5,7 @@ use crate::input::Input;
 use crm_agents::exec::{self, Ended, Job};
 use crm_agents::native::ext4::is_damaged;
 use crm_controller::Event;
-use crm_core::cib::{Primitive, Role};
+use crm_core::cib::{Primitive, Role, Volume};
 use crm_core::store::State;
 use crm_membership::{Handle, Settings};
 use crm_operations::status::node_report::{ATTRIBUTE, Kind, Place, Room, Tracker};
@@ -166,6 +166,9 @@ impl SelfCheck {
             };
             self.note(Kind::VolumeSuspended, &primaries(|v| v.suspended.is_some()));
             self.note(Kind::VolumeFailing, &primaries(|v| v.write_error.is_some()));
+            let is_there = has_volumes && answer.is_some();
+            let absent = if is_there { not_loaded(&state, &self.me).await } else { None };
+            self.note(Kind::VolumeNotLoaded, &absent.unwrap_or_default());
         }
     }
 
@@ -240,13 +243,38 @@ fn mounts(state: &State, me: &str) -> BTreeSet<String> {
     primitives.filter_map(|p| p.params.get("directory")).map(str::to_owned).collect()
 }
 
-/// Asks crm-blockd for its volumes. Unlike a call in a thread, this can be given up at any time.
+/// Returns the volumes with `auto-promote` that this node should have, and crm-blockd lacks. `None`
+/// if there are no such volumes, or it does not say.
+async fn not_loaded(state: &State, me: &str) -> Option<BTreeSet<String>> {
+    let volumes = state.cib.volumes.iter();
+    let due = Vec::from_iter(volumes.filter(|it| it.options.auto_promote() && it.is_attached(me)));
+    if due.is_empty() {
+        return None;
+    }
+    let answer = timeout(ANSWER_LIMIT, ask(&Request::Usage { volume: None })).await;
+    let Ok(Ok(Reply::Usage(all))) = answer else { return None };
+    let is_loaded = |v: &Volume| all.iter().any(|own| own.volume == v.name && own.day0 == v.day0);
+    Some(
+        due.into_iter()
+            .filter(|volume| !is_loaded(volume))
+            .map(|volume| volume.name.clone())
+            .collect(),
+    )
+}
+
+/// Asks crm-blockd for its volumes.
 pub(crate) async fn volumes() -> anyhow::Result<Vec<VolumeStatus>> {
+    let answer = ask(&Request::Status { volume: None }).await?;
+    Ok(if let Reply::Status(all) = answer { all } else { Vec::new() })
+}
+
+/// Sends a request to crm-blockd. Unlike a call in a thread, this can be given up at any time.
+async fn ask(request: &Request) -> anyhow::Result<Reply> {
     let mut stream = UnixStream::connect(socket_path()).await?;
-    let mut request = serde_json::to_vec(&Request::Status { volume: None })?;
+    let mut request = serde_json::to_vec(request)?;
     request.push(b'\n');
     stream.write_all(&request).await?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line).await?;
-    Ok(if let Reply::Status(all) = serde_json::from_str(&line)? { all } else { Vec::new() })
+    Ok(serde_json::from_str(&line)?)
 }

@@ -106,6 +106,12 @@ pub fn of_finding(node: &str, finding: &Finding) -> Option<Problem> {
                 "`crm volume status {name}` on {node} has the error; when it is mended, restart the service"
             ))
         }
+        Kind::VolumeNotLoaded => {
+            let text = format!("volume {name}: {node} has no device of it, and cannot use it");
+            Problem::new(Code::ReplicaNotLoaded, Subject::Volume(name.clone()), text).remedy(format!(
+                "close the old device if a program on {node} has it open; else see `journalctl -u crmd` there"
+            ))
+        }
         Kind::Unknown => return None,
     };
     Some(problem.since(*since_ms))

@@ -16,7 +16,7 @@ pub use reason::{Lack, Reason, Way};
 
 use crate::named;
 use crate::problem::few;
-use crate::status::node_report::{Kind, findings, missing_secrets};
+use crate::status::node_report::{Finding, Kind, findings, missing_secrets};
 use crate::status::picture::{Picture, Prim, Tree};
 use crate::status::scene;
 use crm_core::cib::{Role, UNSERVED_PREFIX, Volume, volume_of};
@@ -384,12 +384,18 @@ impl<'p> Safety<'p> {
         barred
     }
 
-    /// Records the starts that would fail because a node is no client of a volume, or is far.
+    /// Records the starts that would fail because a node is no client of a volume, is far, or has
+    /// not loaded it.
     fn bar_without_device(&self, status: &mut Status) -> Vec<(Part<'p>, Reason)> {
         let reply = self.picture.reply;
         let mut barred = Vec::new();
         for volume in reply.state.cib.volumes.iter().filter(|it| it.options.auto_promote()) {
-            let lacks = |node: &str| !volume.is_attached(node) && !reply.state.is_witness(node);
+            let is_not_loaded =
+                |f: &Finding| f.kind == Kind::VolumeNotLoaded && f.name == volume.name;
+            let lacks = |node: &str| {
+                !volume.is_attached(node) && !reply.state.is_witness(node)
+                    || findings(&reply.state, node).iter().any(is_not_loaded)
+            };
             for (node, observed) in status.nodes.iter_mut().filter(|(node, _)| lacks(node)) {
                 let needs = |(_, prim): &(Part<'_>, &Prim<'_>)| {
                     prim.role_on(node).is_none() && promotes_by_use(prim, volume)

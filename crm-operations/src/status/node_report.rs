@@ -34,6 +34,9 @@ pub enum Kind {
     VolumeSuspended,
     /// The users of a volume get errors, because writes to its only good disk fail.
     VolumeFailing,
+    /// crm-blockd has not taken a volume with `auto-promote`. The device of the data before a
+    /// rollback, or of a deleted namesake, may still be open.
+    VolumeNotLoaded,
     /// The heartbeats of another node arrive, but its crmd answers no call.
     PeerSilent,
     /// A finding of a later version.
@@ -47,7 +50,7 @@ impl Kind {
     const fn delay_ms(self) -> u64 {
         match self {
             Self::AddressMissing => 1_000,
-            Self::BlockdSilent | Self::VolumeSuspended => 4_000,
+            Self::BlockdSilent | Self::VolumeSuspended | Self::VolumeNotLoaded => 4_000,
             Self::PeerSilent => 8_000,
             Self::DataFilling
             | Self::DataFull
