@@ -3,7 +3,7 @@
 use super::pull::{Pull, Table, settled, share};
 use super::seats::{Standing, merge_sort};
 use crate::plan::Rule;
-use crate::plan::model::{CloneInfo, ColocIx, Kind, Model, NoQuorum, NodeIx, RscIx};
+use crate::plan::model::{CloneInfo, Kind, Model, NoQuorum, NodeIx, RscIx};
 use crm_core::cib::{Role, Score, volume_of};
 use std::cmp::Ordering;
 
@@ -302,23 +302,19 @@ impl<'a> Model<'a> {
         roles.max().unwrap_or(Role::Stopped)
     }
 
-    /// Returns whether a replica has taken over from a node in maintenance, which is back. What is
-    /// active on both is not managed, so it keeps the device open here. A demotion and the stop
-    /// after it would fail. The data plane lets only one of the two write.
-    fn is_held_beside_unmanaged(&self, clone: RscIx, instance: RscIx, node: NodeIx) -> bool {
-        let is_stuck_here = |leaf: &RscIx| {
-            !self.movable(*leaf) && self.rscs[*leaf].active.iter().any(|seen| seen.node == node)
-        };
-        let holds_it = |ix: &ColocIx| {
-            let c = self.colocs[*ix];
-            c.primary_role == Some(Role::Promoted)
-                && c.score == Score::INF
-                && self.leaves(c.dependent).iter().any(is_stuck_here)
+    /// Returns whether a volume is promoted and can write on a node, although an instance that is
+    /// not managed counts as promoted too. That one is back in maintenance after a takeover. The
+    /// data plane lets only one of them write, so a demotion would only stop the service.
+    fn works_beside_unmanaged(&self, clone: RscIx, instance: RscIx, node: NodeIx) -> bool {
+        let is_sound = |leaf: &RscIx| {
+            let mut active = self.rscs[*leaf].active.iter();
+            active.any(|seen| seen.node == node && seen.role == Role::Promoted && !seen.failed)
         };
         let is_kept = |other: &RscIx| self.fixed_role(*other) == Some(Role::Promoted);
-        self.is_replica(instance)
+        self.leaves(instance).iter().any(is_sound)
+            && self.is_replica(instance)
+            && self.promotion_score(instance, node).is_some_and(|score| score > Score::ZERO)
             && self.rscs[clone].children.iter().any(is_kept)
-            && self.with_this_list(clone).iter().any(holds_it)
     }
 
     /// Returns whether the instance may be promoted on its node, or why not.
@@ -343,7 +339,7 @@ impl<'a> Model<'a> {
             }
             return Err(("not-promotable", "no promotion score allows it"));
         }
-        let stays = || promoted && self.is_held_beside_unmanaged(clone, instance, node);
+        let stays = || self.works_beside_unmanaged(clone, instance, node);
         if !room.in_clone && self.managed(clone) && !stays() {
             return Err(("promoted-max", "enough instances are promoted"));
         }
