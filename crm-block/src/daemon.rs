@@ -43,6 +43,8 @@ pub(crate) struct Daemon {
     attachments: Mutex<BTreeMap<String, Arc<Attachment>>>,
     /// Held while one of those is added, changed or removed.
     attaching: Mutex<()>,
+    /// [`store::Definitions::unreadable`] at the start. Such a volume is not taken for a new one.
+    unreadable: BTreeMap<String, String>,
 }
 
 /// A volume. Commands that change it lock `serial` first. Queries do not wait for them.
@@ -112,7 +114,10 @@ impl Daemon {
     pub(crate) fn start(keeper: KeeperHandle) -> io::Result<Arc<Self>> {
         let places = Places::from_environment();
         places.prepare()?;
-        let defined = places.definitions()?;
+        let store::Definitions { read: defined, unreadable } = places.definitions()?;
+        for (volume, why) in &unreadable {
+            tracing::error!(volume, why, "cannot read the definition, so the volume stays down");
+        }
         let notes = places.attachments::<Note>()?;
         let devices = defined.iter().map(|(spec, _)| spec.device.as_str());
         let devices = Vec::from_iter(devices.chain(notes.iter().map(Note::device)).map(Into::into));
@@ -131,6 +136,7 @@ impl Daemon {
             watchers: Arc::default(),
             attachments: Mutex::default(),
             attaching: Mutex::default(),
+            unreadable,
         });
         daemon.load_attachments(notes)?;
         let entries = defined.into_iter().map(|(spec, up)| (daemon.remember(spec), up));
@@ -346,6 +352,10 @@ impl Daemon {
 
     pub(crate) fn define(&self, spec: &VolumeSpec) -> Result<(), Refused> {
         store::config(spec).map_err(|why| Refused::new("invalid", why))?;
+        if let Some(why) = self.unreadable.get(&spec.name) {
+            let why = format!("{why}. Restore or remove that file, and reload crm-blockd");
+            return Err(Refused::new("io", why));
+        }
         let force = permit::holds(&self.places, spec)?;
         let told = &VolumeSpec { force, force_if_refused: false, ..spec.clone() };
         let resets = spec.force;
@@ -469,7 +479,6 @@ impl Daemon {
 
     /// Defines a volume that this node does not know. Leaves no files behind if it is refused.
     fn define_new(&self, told: &VolumeSpec, spec: &VolumeSpec) -> Result<(), Refused> {
-        self.places.check_definition(&spec.name)?;
         if self.places.meta(&spec.name).exists() {
             attach::check(&self.places, spec)?;
             self.places.save(spec)?;

@@ -46,11 +46,18 @@ pub(crate) fn refuse(places: &Places, spec: &VolumeSpec, disk: &Arc<Disk>) -> Re
     }
     // A disk that its volume fills has no label. It is known only by its id.
     let id = disk.hardware().filter(|id| places.memory(&spec.name).hardware.as_ref() != Some(id));
+    let is_known_to =
+        |name: &str| places.memory(name).unlabelled().any(|one| Some(one) == id.as_ref());
     let holds = |other: &VolumeSpec| {
-        let known = places.memory(&other.name).unlabelled().any(|one| Some(one) == id.as_ref());
+        let known = is_known_to(&other.name);
         Ok::<_, io::Error>(known || area(places, other, disk)?.is_some() || has_label(other, disk)?)
     };
-    for (other, _) in places.definitions()? {
+    let stored = places.definitions()?;
+    if let Some((name, why)) = stored.unreadable.iter().find(|(name, _)| is_known_to(name)) {
+        let why = format!("{} was a disk of the volume `{name}`; {why}", own_disk(spec));
+        return Err(Refused::new("foreign-disk", why));
+    }
+    for (other, _) in stored.read {
         // What cannot be read proves neither an owner nor another copy.
         if other.name == spec.name || other.thin || !holds(&other).is_ok_and(|is| is) {
             continue;

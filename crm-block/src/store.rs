@@ -28,6 +28,15 @@ pub(crate) struct Places {
     run: PathBuf,
 }
 
+/// The volumes that this node has stored.
+#[derive(Debug, Default)]
+pub(crate) struct Definitions {
+    /// Each with whether it is to be up.
+    pub(crate) read: Vec<(VolumeSpec, bool)>,
+    /// The names of the others, with the errors. Their disks may hold data all the same.
+    pub(crate) unreadable: BTreeMap<String, String>,
+}
+
 /// What this node stores about the disk besides the metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Memory {
@@ -190,32 +199,27 @@ impl Places {
         self.run.join("block").join(format!("{volume}.run"))
     }
 
-    /// Reads all definitions, each with whether the volume is to be up. One that cannot be read is
-    /// left out, so that the other volumes run.
-    pub(crate) fn definitions(&self) -> io::Result<Vec<(VolumeSpec, bool)>> {
-        let mut all = Vec::new();
+    /// Reads all definitions.
+    pub(crate) fn definitions(&self) -> io::Result<Definitions> {
+        let mut all = Definitions::default();
         for entry in fs::read_dir(self.data.join("volumes"))? {
             let path = entry?.path();
             if path.extension().is_some_and(|e| e == "json") {
                 match read_definition(&path) {
                     Ok(spec) => {
                         let up = self.up_mark(&spec.name).exists();
-                        all.push((spec, up));
+                        all.read.push((spec, up));
                     }
-                    Err(error) => tracing::error!(%error, "a definition is left out"),
+                    Err(error) => {
+                        let name = path.file_stem().unwrap_or_default().to_string_lossy();
+                        let why = format!("{}: {error}", path.display());
+                        all.unreadable.insert(name.into_owned(), why);
+                    }
                 }
             }
         }
-        all.sort_by(|a, b| a.0.name.cmp(&b.0.name));
+        all.read.sort_by(|a, b| a.0.name.cmp(&b.0.name));
         Ok(all)
-    }
-
-    /// Fails if a volume has a definition that cannot be read. It must not be taken for a new one.
-    pub(crate) fn check_definition(&self, volume: &str) -> io::Result<()> {
-        match read_definition(&self.definition(volume)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
     }
 
     pub(crate) fn save(&self, spec: &VolumeSpec) -> io::Result<()> {
@@ -356,8 +360,7 @@ impl Places {
 }
 
 fn read_definition(path: &Path) -> io::Result<VolumeSpec> {
-    let read = || Ok::<_, io::Error>(serde_json::from_slice(&fs::read(path)?)?);
-    read().map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+    Ok(serde_json::from_slice(&fs::read(path)?)?)
 }
 
 /// Fails unless the file system of `file` has `bytes` free.

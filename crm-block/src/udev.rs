@@ -70,8 +70,12 @@ fn update(attached: &BTreeMap<String, bool>) -> io::Result<()> {
         let node = fs::canonicalize(&path).ok().filter(|_| attached.get(&spec.name) == Some(&true));
         Some(Disk { volume: spec.name, path, node: node.map(|node| node.display().to_string()) })
     };
-    let disks: Vec<Disk> =
-        Places::from_environment().definitions()?.into_iter().filter_map(disk).collect();
+    let stored = Places::from_environment().definitions()?;
+    // The disk of such a volume must stay in the list.
+    if let Some(why) = stored.unreadable.into_values().next() {
+        return Err(io::Error::other(why));
+    }
+    let disks: Vec<Disk> = stored.read.into_iter().filter_map(disk).collect();
     let old = match fs::read_to_string(paths::UDEV_DISKS) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => HEAD.to_owned(),
         old => old?,
