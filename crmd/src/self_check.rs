@@ -253,7 +253,8 @@ async fn not_loaded(state: &State, me: &str) -> Option<BTreeSet<String>> {
     }
     let answer = timeout(ANSWER_LIMIT, ask(&Request::Usage { volume: None })).await;
     let Ok(Ok(Reply::Usage(all))) = answer else { return None };
-    let is_loaded = |v: &Volume| all.iter().any(|own| own.volume == v.name && own.day0 == v.day0);
+    let usable = || all.iter().filter(|own| own.device.is_some() || own.problem.is_none());
+    let is_loaded = |v: &Volume| usable().any(|own| own.volume == v.name && own.day0 == v.day0);
     Some(
         due.into_iter()
             .filter(|volume| !is_loaded(volume))
