@@ -2,11 +2,12 @@
 import time
 
 from kit import status as st
+from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
 from .divergence import write
-from .lost_devices import end_blockd, mount_by_use, need_service
+from .lost_devices import end_blockd, mount_by_use, mount_on_client, need_service
 from .owner import PAIR, Owner, need
 from .primaries import bar_replication
 
@@ -149,6 +150,59 @@ def safe_knows_a_dead_client(o: Owner) -> None:
     need(within(30, lambda: "crm-blockd on gamma does not answer" in o.do("crm safe alpha").text),
          "it counts on gamma")
     need("this stops files" in o.must("crm node standby alpha"), "the standby does not warn")
+
+
+@case("own")
+def safe_knows_an_old_device(o: Owner) -> None:
+    """A program on the only other place holds the device open during a rollback."""
+    mount_by_use(o, "alpha")
+    o.must("crm resource ban files beta")
+    o.snapshot("r0")
+    o.machines.spawn("gamma", f"exec <{device('r0')}; echo $$ >/tmp/opener; exec sleep 600")
+    o.insist("test -s /tmp/opener", "gamma")
+    o.must("crm resource stop files --wait")
+    o.insist("crm snapshot rollback r0@s --yes")
+    o.must("crm resource start files --wait")
+    need(within(30, lambda: "gamma has no device" in o.do("crm safe alpha").text),
+         "it counts on gamma")
+    need("gamma has no device" in o.do("crm status --check").text, "the check does not say so")
+    o.must("kill $(cat /tmp/opener)", "gamma")
+    o.insist("crm safe alpha")
+    o.must("crm node standby alpha --wait")
+    need_service(o)
+
+
+def return_in_maintenance(o: Owner, work: str) -> None:
+    """The client is taken for dead after some work by hand, and comes back promoted."""
+    mount_on_client(o)
+    o.must("crm configure location on-gamma r0-disks role=Master inf: gamma")
+    o.must("crm node maintenance gamma && crm configure delete not-on-alpha")
+    o.must(work, "gamma")
+    crmd = o.cluster.daemons("gamma")["crmd"]
+    o.cluster.signal("gamma", "STOP", [crmd])
+    o.insist("mountpoint -q /mnt/r0")
+    o.cluster.signal("gamma", "KILL", [crmd])
+    until("the probe", lambda: "FAILED Promoted gamma" in o.must("crm status"))
+
+    def is_demoted() -> bool:
+        return "demote on alpha" in o.must("crm status") or not o.has_device("r0", "alpha")
+
+    need(not within(8, is_demoted), "the new primary is demoted")
+    o.must("crm node ready gamma")
+    o.rest()
+    need_service(o)
+
+
+@case("own")
+def takeover_from_maintenance(o: Owner) -> None:
+    """The file system is then mounted on both nodes, and so is not managed."""
+    return_in_maintenance(o, "mountpoint /mnt/r0")
+
+
+@case("own")
+def takeover_from_maintenance_without_mount(o: Owner) -> None:
+    """The file system runs only on the new primary."""
+    return_in_maintenance(o, "umount /mnt/r0")
 
 
 def serve_without_beta(o: Owner) -> None:

@@ -4,6 +4,7 @@ from kit.host import until
 
 from .case import case
 from .divergence import write
+from .lost_devices import ON_PRIMARY, mount, need_service
 from .owner import Owner, digest_line, need, need_data
 from .unflushed import replace_worker
 
@@ -38,3 +39,20 @@ def reloads_are_no_crashes(o: Owner) -> None:
         replace_worker(o, "HUP")
     starts = [line for line in o.cluster.log_of("gamma", "blockd").splitlines() if "pause=" in line]
     need(starts and all("pause=0ns" in line for line in starts), f"the keeper pauses: {starts}")
+
+
+@case("own")
+def reload_beside_a_broken_definition(o: Owner) -> None:
+    """Only that volume is left out, and it is not taken for a new one."""
+    o.filled("r0")
+    o.filled("r1")
+    o.manage("r0")
+    mount(o, "alpha", ON_PRIMARY)
+    definition = "/var/lib/crm/volumes/r1.json"
+    o.must(f"echo broken >{definition}")
+    o.cluster.signal("alpha", "HUP", [o.cluster.daemons("alpha")["keeper"]])
+    until("the refusal", lambda: "r1.json" in o.cluster.log_of("alpha", "daemon"))
+    need_service(o)
+    o.must(f"grep -x broken {definition} && rm {definition}")
+    o.cluster.signal("alpha", "HUP", [o.cluster.daemons("alpha")["keeper"]])
+    o.rest()
