@@ -108,7 +108,7 @@ fn ask(context: &Context, request: &Request, away: Duration) -> Result<Reply, Re
             }
             Err(error) if is_gone(&error) && Instant::now() < until => pause(),
             Err(error) if is_gone(&error) && Instant::now() < for_a_worker && has_keeper() => {
-                pause()
+                pause();
             }
             Err(error) => {
                 let cause = std::error::Error::source(&error).map(|e| format!(": {e}"));
