@@ -62,6 +62,9 @@ pub(crate) struct Note {
     /// next worker cannot repeat them.
     #[serde(default)]
     unflushed: Option<Boot>,
+    /// It only waits for its device to be closed. Its name may be that of another volume by now.
+    #[serde(default)]
+    left_over: bool,
 }
 
 impl Note {
@@ -297,7 +300,9 @@ impl Attachment {
     /// Starts with the first definition.
     pub(crate) fn new(spec: proto::Attachment, around: Surroundings) -> io::Result<Arc<Self>> {
         let (up, tenure, failed, expects, expects_until, unflushed) = Default::default();
-        Self::resume(Note { spec, up, tenure, failed, expects, expects_until, unflushed }, around)
+        let note =
+            Note { spec, up, tenure, failed, expects, expects_until, unflushed, left_over: false };
+        Self::resume(note, around)
     }
 
     /// Goes on where the last worker was.
@@ -344,7 +349,7 @@ impl Attachment {
         if spec.lease.epoch < state.note.spec.lease.epoch {
             spec.lease = state.note.spec.lease.clone();
         }
-        let mut note = Note { spec, ..state.note.clone() };
+        let mut note = Note { spec, left_over: false, ..state.note.clone() };
         note.follow_invitation(state.note.share());
         if let Some(tenure) = &mut note.tenure {
             tenure.follow(&note.spec.lease, &note.spec.me);

@@ -200,7 +200,7 @@ impl Daemon {
             let Some(spec) = front::deposited_spec(&deposit) else { continue };
             let entry = lock(&self.volumes).get(&spec.name).cloned();
             let used = entry.is_some_and(|e| lock(&e.front).is_some())
-                || self.attachment(&spec.name).is_some_and(|own| own.is_shown());
+                || self.any_attachment(&spec.name).is_some_and(|own| own.is_shown());
             if !used && let Err(error) = front::abandon(&deposit, &self.keeper) {
                 let why = Refused::from(error).why;
                 tracing::warn!(
@@ -728,8 +728,12 @@ impl Daemon {
         }
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
-        if self.attachment(name).is_some() {
-            return Err(Refused::new("busy", "the volume has just got leases"));
+        if let Some(own) = self.any_attachment(name) {
+            let why = match own.is_left_over() {
+                true => "a program still has the old device of this name open",
+                false => "the volume has just got leases",
+            };
+            return Err(Refused::new("busy", why));
         }
         entry.promote(&volume, lost)?;
         if lock(&entry.front).is_some() {

@@ -184,7 +184,15 @@ impl Attachment {
         if state.current.is_some() && state.note.failed.is_none() {
             self.fail(&mut state, "this node may no longer use the volume".to_owned());
         }
+        if !std::mem::replace(&mut state.note.left_over, true) {
+            self.store(&state);
+        }
         self.settle(state);
+    }
+
+    /// Checks whether it was given up.
+    pub(crate) fn is_left_over(&self) -> bool {
+        self.lock().note.left_over
     }
 
     /// Removes the device for good, and serves nobody any more.

@@ -14,7 +14,13 @@ impl Daemon {
         Surroundings { places, peers, keeper: self.keeper.clone(), bus: self.bus() }
     }
 
+    /// Returns the attachment of the volume that has this name now.
     pub(super) fn attachment(&self, name: &str) -> Option<Arc<Attachment>> {
+        self.any_attachment(name).filter(|own| !own.is_left_over())
+    }
+
+    /// Also returns one that is left over, because a program still has its device open.
+    pub(super) fn any_attachment(&self, name: &str) -> Option<Arc<Attachment>> {
         lock(&self.attachments).get(name).cloned()
     }
 
@@ -66,8 +72,11 @@ impl Daemon {
     pub(crate) fn attach(&self, spec: proto::Attachment) -> Result<(), Refused> {
         let _attaching = lock(&self.attaching);
         let name = spec.volume.clone();
-        if let Some(own) = self.attachment(&name) {
+        if let Some(own) = self.any_attachment(&name) {
             let old = own.spec();
+            if old.day0 != spec.day0 {
+                own.give_up();
+            }
             let kind = |one: &proto::Attachment| (one.day0, one.auto_promote, one.device.clone());
             // A device that is in use under its old name still needs its leases.
             let renamed_in_use = || (old.day0, old.auto_promote) == (spec.day0, spec.auto_promote);
@@ -99,7 +108,7 @@ impl Daemon {
 
     pub(crate) fn detach(&self, name: &str) -> Result<(), Refused> {
         let _attaching = lock(&self.attaching);
-        let Some(own) = self.attachment(name) else { return Ok(()) };
+        let Some(own) = self.any_attachment(name) else { return Ok(()) };
         own.give_up();
         self.remove(&own)
     }
