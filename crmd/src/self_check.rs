@@ -243,24 +243,20 @@ fn mounts(state: &State, me: &str) -> BTreeSet<String> {
     primitives.filter_map(|p| p.params.get("directory")).map(str::to_owned).collect()
 }
 
-/// Returns the volumes with `auto-promote` that this node should have, and crm-blockd lacks. `None`
-/// if there are no such volumes, or it does not say.
+/// Returns the volumes of which this node cannot have a device: crm-blockd still has that of an
+/// earlier volume, or lacks one with `auto-promote`. `None` if it does not say.
 async fn not_loaded(state: &State, me: &str) -> Option<BTreeSet<String>> {
-    let volumes = state.cib.volumes.iter();
-    let due = Vec::from_iter(volumes.filter(|it| it.options.auto_promote() && it.is_attached(me)));
-    if due.is_empty() {
-        return None;
-    }
     let answer = timeout(ANSWER_LIMIT, ask(&Request::Usage { volume: None })).await;
     let Ok(Ok(Reply::Usage(all))) = answer else { return None };
-    let usable = || all.iter().filter(|own| own.device.is_some() || own.problem.is_none());
-    let is_loaded = |v: &Volume| usable().any(|own| own.volume == v.name && own.day0 == v.day0);
-    Some(
-        due.into_iter()
-            .filter(|volume| !is_loaded(volume))
-            .map(|volume| volume.name.clone())
-            .collect(),
-    )
+    let by_name = BTreeMap::from_iter(all.iter().map(|own| (own.volume.as_str(), own)));
+    let is_lacking = |volume: &&Volume| {
+        let is_due = volume.options.auto_promote() && volume.is_attached(me);
+        by_name.get(volume.name.as_str()).map_or(is_due, |own| {
+            own.day0 != volume.day0 || is_due && own.device.is_none() && own.problem.is_some()
+        })
+    };
+    let own = state.cib.volumes.iter().filter(|volume| volume.is_on(me));
+    Some(own.filter(is_lacking).map(|volume| volume.name.clone()).collect())
 }
 
 /// Asks crm-blockd for its volumes.

@@ -16,7 +16,7 @@ pub use reason::{Lack, Reason, Way};
 
 use crate::named;
 use crate::problem::few;
-use crate::status::node_report::{Finding, Kind, findings, missing_secrets};
+use crate::status::node_report::{Kind, findings, missing_secrets};
 use crate::status::picture::{Picture, Prim, Tree};
 use crate::status::scene;
 use crm_core::cib::{Role, UNSERVED_PREFIX, Volume, volume_of};
@@ -155,6 +155,15 @@ fn fail_start(node: &mut NodeStatus, prim: &Prim<'_>, now_ms: u64) {
 fn promotes_by_use(prim: &Prim<'_>, volume: &Volume) -> bool {
     let mut values = prim.primitive.params.pairs.iter().flat_map(|nv| &nv.value);
     volume.options.auto_promote() && values.any(|value| volume.has_device(value))
+}
+
+/// Checks whether a resource manages a volume, has it as a disk, or promotes it by its use.
+fn uses(prim: &Prim<'_>, volume: &Volume) -> bool {
+    let primitive = &prim.primitive;
+    let agent = primitive.agent.to_string();
+    volume_of(&agent, |name| primitive.params.get(name)) == Some(volume.name.as_str())
+        || primitive.disks().any(|disk| disk == volume.name)
+        || promotes_by_use(prim, volume)
 }
 
 /// Sets a promotion score that no location outweighs.
@@ -384,18 +393,12 @@ impl<'p> Safety<'p> {
         barred
     }
 
-    /// Records the starts that would fail because a node is no client of a volume, is far, or has
-    /// not loaded it.
+    /// Records the starts that would fail because a node is no client of a volume, or is far.
     fn bar_without_device(&self, status: &mut Status) -> Vec<(Part<'p>, Reason)> {
         let reply = self.picture.reply;
         let mut barred = Vec::new();
         for volume in reply.state.cib.volumes.iter().filter(|it| it.options.auto_promote()) {
-            let is_not_loaded =
-                |f: &Finding| f.kind == Kind::VolumeNotLoaded && f.name == volume.name;
-            let lacks = |node: &str| {
-                !volume.is_attached(node) && !reply.state.is_witness(node)
-                    || findings(&reply.state, node).iter().any(is_not_loaded)
-            };
+            let lacks = |node: &str| !volume.is_attached(node) && !reply.state.is_witness(node);
             for (node, observed) in status.nodes.iter_mut().filter(|(node, _)| lacks(node)) {
                 let needs = |(_, prim): &(Part<'_>, &Prim<'_>)| {
                     prim.role_on(node).is_none() && promotes_by_use(prim, volume)
@@ -410,23 +413,25 @@ impl<'p> Safety<'p> {
         barred
     }
 
-    /// Keeps all uses of volumes away from nodes whose blockd does not answer.
+    /// Keeps the uses of a volume away from nodes whose blockd is silent, or has not loaded it.
     fn bar_without_blockd(&self, status: &mut Status) -> Vec<(Part<'p>, Reason)> {
         let reply = self.picture.reply;
-        let uses_volume = |(_, prim): &(Part<'_>, &Prim<'_>)| {
-            let primitive = &prim.primitive;
-            volume_of(&primitive.agent.to_string(), |name| primitive.params.get(name)).is_some()
-                || primitive.disks().next().is_some()
-                || reply.state.cib.volumes.iter().any(|volume| promotes_by_use(prim, volume))
-        };
-        let is_silent =
-            |node: &str| findings(&reply.state, node).iter().any(|f| f.kind == Kind::BlockdSilent);
         let mut barred = Vec::new();
-        for (node, observed) in status.nodes.iter_mut().filter(|(node, _)| is_silent(node)) {
-            for (part, prim) in parts(self.picture).filter(uses_volume) {
-                if bar_takeover(observed, prim, node, reply.now_ms) {
-                    let text = format!("crm-blockd on {node} does not answer");
-                    barred.push((part, Reason { code: Lack::Place, text }));
+        for (node, observed) in &mut status.nodes {
+            let found = findings(&reply.state, node);
+            let has = |kind, name: &str| found.iter().any(|f| f.kind == kind && f.name == name);
+            for volume in reply.state.cib.volumes.iter().filter(|it| it.is_on(node)) {
+                let text = if has(Kind::BlockdSilent, "") {
+                    format!("crm-blockd on {node} does not answer")
+                } else if has(Kind::VolumeNotLoaded, &volume.name) {
+                    format!("{node} has no device of volume {}", volume.name)
+                } else {
+                    continue;
+                };
+                for (part, prim) in parts(self.picture).filter(|(_, prim)| uses(prim, volume)) {
+                    if bar_takeover(observed, prim, node, reply.now_ms) {
+                        barred.push((part, Reason { code: Lack::Place, text: text.clone() }));
+                    }
                 }
             }
         }

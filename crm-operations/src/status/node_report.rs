@@ -34,8 +34,8 @@ pub enum Kind {
     VolumeSuspended,
     /// The users of a volume get errors, because writes to its only good disk fail.
     VolumeFailing,
-    /// crm-blockd has not taken a volume with `auto-promote`. The device of the data before a
-    /// rollback, or of a deleted namesake, may still be open.
+    /// This node cannot have the device of a volume. That of the data before a rollback, or of a
+    /// deleted namesake, may still be open.
     VolumeNotLoaded,
     /// The heartbeats of another node arrive, but its crmd answers no call.
     PeerSilent,
