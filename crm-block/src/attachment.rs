@@ -357,7 +357,10 @@ impl Attachment {
         note.expects &= !note.spec.lease.grants(&note.spec.me, Right::Write);
         self.around.places.keep_attachment(&self.name, &note)?;
         self.host.follow(&note.spec);
-        state.note = note;
+        if std::mem::replace(&mut state.note, note).left_over {
+            // crmd has forgotten the last report, and with it the epoch that a lease has to reach.
+            state.reported = None;
+        }
         state.current.iter().for_each(Use::wake);
         self.settle(state);
         Ok(())

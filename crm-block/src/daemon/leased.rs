@@ -74,7 +74,8 @@ impl Daemon {
         let name = spec.volume.clone();
         if let Some(own) = self.any_attachment(&name) {
             let old = own.spec();
-            if old.day0 != spec.day0 {
+            let is_idle = own.usage().wish.is_none();
+            if old.day0 != spec.day0 || old.auto_promote != spec.auto_promote && is_idle {
                 own.give_up();
             }
             let kind = |one: &proto::Attachment| (one.day0, one.auto_promote, one.device.clone());

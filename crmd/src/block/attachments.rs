@@ -27,6 +27,8 @@ pub(super) async fn tell(
             let request = wanted.clone().map_or_else(detach, |one| Request::Attach(Box::new(one)));
             match (link.call(request).await?, wanted) {
                 (Reply::Refused { code, why }, _) => {
+                    // The data plane has given it up, and needs even the same attachment again.
+                    told.get_mut(&volume).into_iter().for_each(|last| *last = None);
                     if logged.get(&volume) != Some(&why) {
                         tracing::warn!(volume, code, why, "crm-blockd has refused a lease");
                     }
