@@ -1,7 +1,7 @@
 //! Finds nodes, resources and volumes by name, and suggests similar names.
 
 use crm_core::check::nearest;
-use crm_core::cib::{Cib, Constraint, Pool, Resource, Volume, volume_of};
+use crm_core::cib::{Cib, Constraint, Pool, Primitive, Resource, Volume, volume_of};
 use crm_core::refusal::{Code, Refusal};
 
 fn unknown(kind: &str, name: &str, known: &[&str]) -> Refusal {
@@ -104,6 +104,14 @@ pub fn guests(cib: &Cib) -> Vec<(&str, &str)> {
 pub fn owner<'a>(cib: &'a Cib, volume: &str) -> Option<&'a str> {
     let guest = || guests(cib).into_iter().find(|(name, _)| *name == volume).map(|(_, id)| id);
     manager(cib, volume).or_else(guest)
+}
+
+/// Checks whether a resource uses a volume with `auto-promote`. Only the path of the device shows
+/// that.
+#[must_use]
+pub fn promotes_by_use(primitive: &Primitive, volume: &Volume) -> bool {
+    let mut values = primitive.params.pairs.iter().flat_map(|nv| &nv.value);
+    volume.options.auto_promote() && values.any(|value| volume.has_device(value))
 }
 
 /// Returns the object whose `target-role` applies to `id`: the clone for a cloned resource, else

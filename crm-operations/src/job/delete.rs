@@ -190,12 +190,18 @@ fn keep_nfs_server(cib: &Cib, rest: &Cib, service: &str) -> Result<(), Refusal> 
 /// Returns the entry that deletes a volume without a resource, and frees its disks in pools.
 ///
 /// # Errors
-/// There is no such volume, or a resource manages it.
+/// There is no such volume, or a resource manages or uses it.
 pub fn deletion(state: &State, asker: Asker<'_>, name: &str) -> Result<Command, Refusal> {
     let volume = named::volume(&state.cib, name)?;
     if let Some(id) = named::owner(&state.cib, name) {
         let why = format!("the resource `{id}` manages `{name}`");
         return Err(Refusal::new(Code::InUse, why).about(name).remedy("crm delete SERVICE"));
+    }
+    let mut primitives = state.cib.primitives().into_iter();
+    if let Some(user) = primitives.find(|it| named::promotes_by_use(it, volume)) {
+        let why = format!("the resource `{}` has its data on `{name}`", user.id);
+        let remedy = "first delete that resource, or give it another device";
+        return Err(Refusal::new(Code::InUse, why).about(name).remedy(remedy));
     }
     let commit = asker.commit(state, without(&state.cib, &[], &[volume])?);
     let disks = kept::of_volume(state, volume);

@@ -119,6 +119,7 @@ fn may_leave(status: &StatusReply, volume: &Volume, from: &str) -> Result<(), Re
             Some(guest) => {
                 format!("first move its guest to another replica: crm resource move {guest}")
             }
+            None if volume.options.auto_promote() => named::end_of_use(volume),
             None => format!("unmount it on {user}, then run there: crm volume demote {name}"),
         };
         return no(Code::InUse, why, remedy);

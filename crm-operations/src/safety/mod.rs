@@ -150,20 +150,13 @@ fn fail_start(node: &mut NodeStatus, prim: &Prim<'_>, now_ms: u64) {
     history.last_failure_ms = now_ms;
 }
 
-/// Checks whether a resource uses a volume with `auto-promote`. Only the path of the device shows
-/// that.
-fn promotes_by_use(prim: &Prim<'_>, volume: &Volume) -> bool {
-    let mut values = prim.primitive.params.pairs.iter().flat_map(|nv| &nv.value);
-    volume.options.auto_promote() && values.any(|value| volume.has_device(value))
-}
-
 /// Checks whether a resource manages a volume, has it as a disk, or promotes it by its use.
 fn uses(prim: &Prim<'_>, volume: &Volume) -> bool {
     let primitive = &prim.primitive;
     let agent = primitive.agent.to_string();
     volume_of(&agent, |name| primitive.params.get(name)) == Some(volume.name.as_str())
         || primitive.disks().any(|disk| disk == volume.name)
-        || promotes_by_use(prim, volume)
+        || named::promotes_by_use(primitive, volume)
 }
 
 /// Sets a promotion score that no location outweighs.
@@ -401,7 +394,7 @@ impl<'p> Safety<'p> {
             let lacks = |node: &str| !volume.is_attached(node) && !reply.state.is_witness(node);
             for (node, observed) in status.nodes.iter_mut().filter(|(node, _)| lacks(node)) {
                 let needs = |(_, prim): &(Part<'_>, &Prim<'_>)| {
-                    prim.role_on(node).is_none() && promotes_by_use(prim, volume)
+                    prim.role_on(node).is_none() && named::promotes_by_use(&prim.primitive, volume)
                 };
                 for (part, prim) in parts(self.picture).filter(needs) {
                     fail_start(observed, prim, reply.now_ms);
@@ -444,7 +437,7 @@ impl<'p> Safety<'p> {
         let own = reply.state.cib.volume(volume);
         for (_, prim) in parts(self.picture) {
             let primitive = &prim.primitive;
-            if own.is_some_and(|own| promotes_by_use(prim, own)) {
+            if own.is_some_and(|own| named::promotes_by_use(primitive, own)) {
                 status.nodes.values_mut().for_each(|node| fail_start(node, prim, reply.now_ms));
             }
             if volume_of(&primitive.agent.to_string(), |n| primitive.params.get(n)) == Some(volume)
