@@ -243,16 +243,20 @@ fn mounts(state: &State, me: &str) -> BTreeSet<String> {
     primitives.filter_map(|p| p.params.get("directory")).map(str::to_owned).collect()
 }
 
-/// Returns the volumes of which this node cannot have a device: crm-blockd still has that of an
-/// earlier volume, or lacks one with `auto-promote`. `None` if it does not say.
+/// Returns the volumes of which this node cannot have a device: crm-blockd still has an old one, or
+/// lacks one with `auto-promote`. `None` if it does not say.
 async fn not_loaded(state: &State, me: &str) -> Option<BTreeSet<String>> {
     let answer = timeout(ANSWER_LIMIT, ask(&Request::Usage { volume: None })).await;
     let Ok(Ok(Reply::Usage(all))) = answer else { return None };
     let by_name = BTreeMap::from_iter(all.iter().map(|own| (own.volume.as_str(), own)));
     let is_lacking = |volume: &&Volume| {
-        let is_due = volume.options.auto_promote() && volume.is_attached(me);
+        let auto_promote = volume.options.auto_promote();
+        let is_due = auto_promote && volume.is_attached(me);
         by_name.get(volume.name.as_str()).map_or(is_due, |own| {
-            own.day0 != volume.day0 || is_due && own.device.is_none() && own.problem.is_some()
+            let is_old = own.day0 != volume.day0
+                || !volume.is_attached(me)
+                || own.auto_promote.is_some_and(|was| was != auto_promote);
+            is_old || is_due && own.device.is_none() && own.problem.is_some()
         })
     };
     let own = state.cib.volumes.iter().filter(|volume| volume.is_on(me));

@@ -4,6 +4,7 @@ use super::Way;
 use super::majority::{Gap, Replicas};
 use crate::problem::few;
 use crate::status::leases::is_client;
+use crate::status::node_report::lacks_device;
 use crate::status::picture::{Picture, Prim, Tree};
 use crate::status::replicas;
 use crm_core::cib::{Role, Volume, volume_of};
@@ -161,7 +162,10 @@ pub(super) fn unserved<'p>(picture: &'p Picture<'_>, without: &[&str], way: Way)
         let replicas = Replicas::of(status, volume);
         let left = Vec::from_iter(near.into_iter().filter(|node| runs(node) && !leaves(node)));
         let left = replicas.together(&left);
-        !replicas.is_majority(&left) || !left.iter().any(|node| replicas.is_good(node))
+        let can_serve = |node: &&str| {
+            replicas.is_good(node) && !lacks_device(&status.state, node, &volume.name)
+        };
+        !replicas.is_majority(&left) || !left.iter().any(can_serve)
     };
     status.state.cib.volumes.iter().filter(is_unserved).map(|it| it.name.as_str()).collect()
 }

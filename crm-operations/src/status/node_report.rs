@@ -86,6 +86,12 @@ pub fn findings(state: &State, node: &str) -> Vec<Finding> {
     report.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
+/// Returns whether a node has reported that it can neither use nor serve a volume.
+#[must_use]
+pub fn lacks_device(state: &State, node: &str, volume: &str) -> bool {
+    findings(state, node).iter().any(|it| it.kind == Kind::VolumeNotLoaded && it.name == volume)
+}
+
 /// Returns the secrets that a node lacks.
 pub fn missing_secrets<'a>(
     state: &'a State,
