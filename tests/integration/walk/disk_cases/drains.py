@@ -2,13 +2,12 @@
 import time
 
 from kit import status as st
-from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
 from .divergence import write
-from .lost_devices import ON_PRIMARY, end_blockd, mount, mount_by_use, mount_on_client, need_service
-from .owner import ANYWHERE, PAIR, Owner, need
+from .lost_devices import end_blockd, mount_by_use, mount_on_client, need_service
+from .owner import PAIR, Owner, need
 from .primaries import bar_replication
 
 
@@ -150,50 +149,6 @@ def safe_knows_a_dead_client(o: Owner) -> None:
     need(within(30, lambda: "crm-blockd on gamma does not answer" in o.do("crm safe alpha").text),
          "it counts on gamma")
     need("this stops files" in o.must("crm node standby alpha"), "the standby does not warn")
-
-
-def hold_open(o: Owner, node: str) -> None:
-    """Without a request, the program gets no lease."""
-    until("the device", lambda: o.has_device("r0", node))
-    o.machines.spawn(node, f"exec <{device('r0')}; echo $$ >/tmp/opener; exec sleep 600")
-    o.insist("test -s /tmp/opener", node)
-
-
-@case("own")
-def old_device_is_no_promotion(o: Owner) -> None:
-    """Beta still has the device of a deleted volume. The next one of that name runs on alpha."""
-    o.create("r0", ANYWHERE)
-    hold_open(o, "beta")
-    o.must("crm volume delete r0 --yes")
-    o.filled("r0")
-    o.manage("r0")
-    mount(o, "alpha", ON_PRIMARY)
-    need(within(30, lambda: "beta has no device" in o.do("crm safe alpha").text),
-         "it counts on beta")
-    need("FAILED" not in o.must("crm status"), "the old device counts as promoted")
-    o.must("kill $(cat /tmp/opener)", "beta")
-    o.insist("crm safe alpha")
-    o.must("crm node standby alpha --wait")
-    need_service(o)
-
-
-@case("own")
-def safe_knows_an_old_device(o: Owner) -> None:
-    """A program on the only other place holds the device open during a rollback."""
-    mount_by_use(o, "alpha")
-    o.must("crm resource ban files beta")
-    o.snapshot("r0")
-    hold_open(o, "gamma")
-    o.must("crm resource stop files --wait")
-    o.insist("crm snapshot rollback r0@s --yes")
-    o.must("crm resource start files --wait")
-    need(within(30, lambda: "gamma has no device" in o.do("crm safe alpha").text),
-         "it counts on gamma")
-    need("gamma has no device" in o.do("crm status --check").text, "the check does not say so")
-    o.must("kill $(cat /tmp/opener)", "gamma")
-    o.insist("crm safe alpha")
-    o.must("crm node standby alpha --wait")
-    need_service(o)
 
 
 def return_in_maintenance(o: Owner, work: str) -> None:

@@ -205,3 +205,15 @@ def service_starts_after_the_other_writer(o: Owner) -> None:
     need("another node writes" in o.do("crm status").text, "the status does not name the cause")
     o.must("umount /mnt", "beta")
     need_service(o)
+
+
+@case("own")
+def delete_under_a_stopped_mount(o: Owner) -> None:
+    """No resource manages a volume with `auto-promote`, but this one has its data there."""
+    mount_by_use(o, "alpha")
+    o.must("crm resource stop files --wait")
+    o.insist("crm volume status r0 | grep 'not in use'")
+    code, said = o.do("crm volume delete r0 --yes")
+    need(code and "`files`" in said, f"the deletion says: {said}")
+    o.must("crm resource start files --wait")
+    need_service(o)

@@ -1,0 +1,109 @@
+"""A program keeps a device of `auto-promote` open, while its volume is changed or deleted."""
+from kit.cluster import device
+from kit.host import until, within
+
+from .case import case
+from .lost_devices import ON_PRIMARY, mount, mount_by_use, need_service
+from .owner import ANYWHERE, Owner, need, scribble_line
+
+
+def hold_open(o: Owner, node: str) -> None:
+    """Without a request, the program gets no lease."""
+    until("the device", lambda: o.has_device("r0", node))
+    o.machines.spawn(node, f"exec <{device('r0')}; echo $$ >/tmp/opener; exec sleep 600")
+    o.insist("test -s /tmp/opener", node)
+
+
+def roll_back(o: Owner) -> None:
+    o.must("crm resource stop files --wait")
+    o.insist("crm snapshot rollback r0@s --yes")
+    o.must("crm resource start files --wait")
+
+
+def serve_beside_old_device(o: Owner) -> None:
+    """The service runs on alpha. It can move to beta when the device there is closed."""
+    o.manage("r0")
+    mount(o, "alpha", ON_PRIMARY)
+    need(within(30, lambda: "beta has no device" in o.do("crm safe alpha").text),
+         "it counts on beta")
+    need("FAILED" not in o.must("crm status"), "the old device counts as promoted")
+    o.must("kill $(cat /tmp/opener)", "beta")
+    o.insist("crm safe alpha")
+    o.must("crm node standby alpha --wait")
+    need_service(o)
+
+
+@case("own")
+def old_device_of_a_namesake(o: Owner) -> None:
+    """Its volume is deleted, and the name is used again."""
+    o.create("r0", ANYWHERE)
+    hold_open(o, "beta")
+    o.must("crm volume delete r0 --yes")
+    o.filled("r0")
+    serve_beside_old_device(o)
+
+
+def change_options(o: Owner, options: str) -> None:
+    o.create("r0", ANYWHERE)
+    hold_open(o, "beta")
+    o.insist(f"mkfs.ext4 -qF {device('r0')}")
+    o.insist(f"crm volume set r0 {options}")
+    serve_beside_old_device(o)
+
+
+@case("own")
+def old_device_without_auto_promote(o: Owner) -> None:
+    """The volume keeps its clients."""
+    change_options(o, "auto-promote=false")
+
+
+@case("own")
+def old_device_without_leases(o: Owner) -> None:
+    """It has no clients either."""
+    change_options(o, "auto-promote= clients=")
+
+
+@case("own")
+def old_device_is_needed_again(o: Owner) -> None:
+    """The leases are turned off and on, so their epochs begin anew. Then beta has to serve."""
+    o.create("r0", ANYWHERE)
+    until("the device", lambda: o.has_device("r0", "alpha"))
+    for _ in range(5):
+        o.insist(scribble_line("r0", 1))
+        o.insist("crm volume status r0 | grep 'not in use'")
+    hold_open(o, "beta")
+    o.insist("crm volume set r0 auto-promote= clients=")
+    until("the refusal", lambda: "refused a lease" in o.cluster.log_of("beta", "daemon"))
+    o.must("crm volume set r0 auto-promote=true clients=all")
+    until("the device", lambda: o.has_device("r0", "gamma"))
+    o.must("kill $(cat /tmp/opener)", "beta")
+    o.home = "gamma"
+    o.lose("alpha")
+    need(not o.do(scribble_line("r0", 1), "gamma").code, "beta does not serve")
+
+
+@case("own")
+def old_device_serves_nobody(o: Owner) -> None:
+    """The service runs on the client. After a rollback, only alpha can serve it."""
+    mount_by_use(o, "gamma")
+    o.snapshot("r0")
+    hold_open(o, "beta")
+    roll_back(o)
+    need(within(30, lambda: "too few replicas" in o.do("crm safe alpha").text), "it counts on beta")
+
+
+@case("own")
+def safe_knows_an_old_device(o: Owner) -> None:
+    """A program on the only other place holds the device open during a rollback."""
+    mount_by_use(o, "alpha")
+    o.must("crm resource ban files beta")
+    o.snapshot("r0")
+    hold_open(o, "gamma")
+    roll_back(o)
+    need(within(30, lambda: "gamma has no device" in o.do("crm safe alpha").text),
+         "it counts on gamma")
+    need("gamma has no device" in o.do("crm status --check").text, "the check does not say so")
+    o.must("kill $(cat /tmp/opener)", "gamma")
+    o.insist("crm safe alpha")
+    o.must("crm node standby alpha --wait")
+    need_service(o)
