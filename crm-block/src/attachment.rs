@@ -551,6 +551,7 @@ impl Attachment {
         }
         match &mut state.note.tenure {
             Some(tenure) => Ok(write && !std::mem::replace(&mut tenure.wish.write, true)),
+            None if state.note.left_over => Err(io::Error::other("the device is left over")),
             None if state.note.spec.auto_promote && !state.detached => {
                 let wish = Wish { id: random()?, write, forced: false, share: state.note.share() };
                 self.begin(state, Tenure::new(wish)).map(|()| true)

@@ -728,12 +728,9 @@ impl Daemon {
         }
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
-        if let Some(own) = self.any_attachment(name) {
-            let why = match own.is_left_over() {
-                true => "a program still has the old device of this name open",
-                false => "the volume has just got leases",
-            };
-            return Err(Refused::new("busy", why));
+        self.refuse_left_over(name)?;
+        if self.attachment(name).is_some() {
+            return Err(Refused::new("busy", "the volume has just got leases"));
         }
         entry.promote(&volume, lost)?;
         if lock(&entry.front).is_some() {

@@ -31,7 +31,18 @@ impl Daemon {
     fn attached(&self, name: &str) -> Result<Arc<Attachment>, Refused> {
         let unknown =
             || Refused::new("unknown-volume", format!("volume `{name}` has no leases here"));
+        self.refuse_left_over(name)?;
         self.attachment(name).ok_or_else(unknown)
+    }
+
+    /// Refuses while an old device has the name. That passes when the device is closed.
+    pub(super) fn refuse_left_over(&self, name: &str) -> Result<(), Refused> {
+        match self.any_attachment(name).is_some_and(|own| own.is_left_over()) {
+            true => {
+                Err(Refused::new("busy", "a program still has the old device of this name open"))
+            }
+            false => Ok(()),
+        }
     }
 
     /// Loads what the last worker had attached, and takes the calls of users from now on.

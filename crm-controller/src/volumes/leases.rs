@@ -124,8 +124,12 @@ impl Volumes {
                 || self.replicas.is_primary(&usage.volume)
         };
         for usage in Vec::from_iter(self.leases.usages.values().filter(busy).cloned()) {
-            let leased =
-                |volume: &&Volume| volume.day0 == usage.day0 && volume.options.has_leases();
+            // An old device that is still open takes no lease, so its node must not serve.
+            let leased = |volume: &&Volume| {
+                volume.day0 == usage.day0
+                    && volume.options.has_leases()
+                    && usage.auto_promote.is_none_or(|was| was == volume.options.auto_promote())
+            };
             let Some(volume) = me.volume(&usage.volume).filter(leased) else { continue };
             let lease = me.state().leases.get(&usage.volume).cloned().unwrap_or_default();
             let fitness =

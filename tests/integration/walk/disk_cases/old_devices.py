@@ -64,6 +64,44 @@ def old_device_without_leases(o: Owner) -> None:
 
 
 @case("own")
+def old_device_is_no_server(o: Owner) -> None:
+    """Alpha would be the first to serve the client."""
+    o.create("r0", ANYWHERE)
+    hold_open(o, "alpha")
+    o.insist("crm volume set r0 auto-promote=false")
+    until("the refusal", lambda: "refused a lease" in o.cluster.log_of("alpha", "daemon"))
+    need(not o.do("crm volume promote r0", "gamma").code, "beta does not serve")
+
+
+@case("own")
+def old_device_takes_no_write(o: Owner) -> None:
+    """The write would get a lease that nobody can use."""
+    o.create("r0", ANYWHERE)
+    hold_open(o, "beta")
+    o.insist("crm volume set r0 auto-promote=false")
+    until("the refusal", lambda: "refused a lease" in o.cluster.log_of("beta", "daemon"))
+    write = "dd if=/dev/zero of=/proc/$(cat /tmp/opener)/fd/0 bs=4k count=1 oflag=direct"
+    need(o.do(write, "beta").code, "the old device takes a write")
+    need("all requests fail" not in o.cluster.log_of("beta", "blockd"), "the write has begun a use")
+    o.must("crm volume promote r0")
+
+
+@case("own")
+def old_device_is_closed_late(o: Owner) -> None:
+    """The service has only that node left. It starts there without a cleanup."""
+    o.create("r0", ANYWHERE)
+    hold_open(o, "beta")
+    o.insist(f"mkfs.ext4 -qF {device('r0')}")
+    o.insist("crm volume set r0 auto-promote=false")
+    o.manage("r0")
+    mount(o, "alpha", ON_PRIMARY)
+    o.must("crm node standby alpha --force")
+    until("a failure", lambda: "promote on beta" in o.must("crm status"))
+    o.must("kill $(cat /tmp/opener)", "beta")
+    need_service(o)
+
+
+@case("own")
 def old_device_is_needed_again(o: Owner) -> None:
     """The leases are turned off and on, so their epochs begin anew. Then beta has to serve."""
     o.create("r0", ANYWHERE)
