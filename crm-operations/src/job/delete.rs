@@ -197,9 +197,9 @@ pub fn deletion(state: &State, asker: Asker<'_>, name: &str) -> Result<Command, 
         let why = format!("the resource `{id}` manages `{name}`");
         return Err(Refusal::new(Code::InUse, why).about(name).remedy("crm delete SERVICE"));
     }
-    let mut primitives = state.cib.primitives().into_iter();
-    if let Some(user) = primitives.find(|it| named::promotes_by_use(it, volume)) {
-        let why = format!("the resource `{}` has its data on `{name}`", user.id);
+    let mut sets = state.cib.sets().into_iter().filter(|_| volume.options.auto_promote());
+    if let Some((id, ..)) = sets.find(|(_, _, set)| opens(set, volume)) {
+        let why = format!("the resource `{id}` has its data on `{name}`");
         let remedy = "first delete that resource, or give it another device";
         return Err(Refusal::new(Code::InUse, why).about(name).remedy(remedy));
     }
