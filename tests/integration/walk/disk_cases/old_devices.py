@@ -7,10 +7,10 @@ from .lost_devices import ON_PRIMARY, mount, mount_by_use, need_service
 from .owner import ANYWHERE, Owner, need, scribble_line
 
 
-def hold_open(o: Owner, node: str) -> None:
+def hold_open(o: Owner, node: str, name: str = "r0") -> None:
     """Without a request, the program gets no lease."""
-    until("the device", lambda: o.has_device("r0", node))
-    o.machines.spawn(node, f"exec <{device('r0')}; echo $$ >/tmp/opener; exec sleep 600")
+    until("the device", lambda: o.has_device(name, node))
+    o.machines.spawn(node, f"exec <{device(name)}; echo $$ >/tmp/opener; exec sleep 600")
     o.insist("test -s /tmp/opener", node)
 
 
@@ -65,12 +65,16 @@ def old_device_without_leases(o: Owner) -> None:
 
 @case("own")
 def old_device_is_no_server(o: Owner) -> None:
-    """Alpha would be the first to serve the client."""
-    o.create("r0", ANYWHERE)
-    hold_open(o, "alpha")
-    o.insist("crm volume set r0 auto-promote=false")
-    until("the refusal", lambda: "refused a lease" in o.cluster.log_of("alpha", "daemon"))
-    need(not o.do("crm volume promote r0", "gamma").code, "beta does not serve")
+    """Both replicas offer to serve the client, and the first one wins. So each gets its turn."""
+    for name, node in (("r0", "alpha"), ("r1", "beta")):
+        o.create(name, ANYWHERE)
+        hold_open(o, node, name)
+        o.insist(f"crm volume set {name} auto-promote=false")
+        o.insist(f"crm status | grep '{name}: {node} has no device'")
+        for _ in range(3):
+            need(not o.do(f"crm volume promote {name}", "gamma").code, f"{node} is the server")
+            o.must(f"crm volume demote {name}", "gamma")
+            o.insist(f"crm volume status {name} | grep 'not in use'")
 
 
 @case("own")
