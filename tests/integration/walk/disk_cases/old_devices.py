@@ -9,7 +9,13 @@ from .owner import ANYWHERE, Owner, need, scribble_line
 
 def hold_open(o: Owner, node: str, name: str = "r0") -> None:
     """Without a request, the program gets no lease."""
+    def is_idle() -> bool:
+        """The kernel reads from a new device. An open in that time would keep the lease."""
+        lease = o.status()["state"].get("leases", {}).get(name, {})
+        return node not in lease.get("users", {})
+
     until("the device", lambda: o.has_device(name, node))
+    until("the end of its first use", is_idle)
     o.machines.spawn(node, f"exec <{device(name)}; echo $$ >/tmp/opener; exec sleep 600")
     o.insist("test -s /tmp/opener", node)
 
@@ -92,7 +98,7 @@ def old_device_takes_no_write(o: Owner) -> None:
 
 @case("own")
 def old_device_is_closed_late(o: Owner) -> None:
-    """The service has only that node left. It starts there without a cleanup."""
+    """A promotion has failed beside it. After the close, that node works without a cleanup."""
     o.create("r0", ANYWHERE)
     hold_open(o, "beta")
     o.insist(f"mkfs.ext4 -qF {device('r0')}")
@@ -101,7 +107,12 @@ def old_device_is_closed_late(o: Owner) -> None:
     mount(o, "alpha", ON_PRIMARY)
     o.must("crm node standby alpha --force")
     until("a failure", lambda: "promote on beta" in o.must("crm status"))
+    need("old device of this name open" in o.must("crm status"), "the failure names no cause")
     o.must("kill $(cat /tmp/opener)", "beta")
+    o.must("crm node online alpha")
+    need_service(o)
+    need(within(30, lambda: not o.do("crm safe alpha").code), "beta stays barred")
+    o.must("crm node standby alpha --wait")
     need_service(o)
 
 
