@@ -44,7 +44,7 @@ fn volumes_are_placed_moved_and_deleted_without_a_leak() -> Result<()> {
 
     // A file that lacks the volume by mistake, and one that names only pools.
     bed.sh("alpha", "crm configure delete r0")?;
-    ensure!(bed.soon("delta", "crm pool status | grep r0")?.contains("may be the last copy"));
+    bed.soon("delta", "crm pool status | grep r0 | grep 'may be the last copy'")?;
     bed.sh("alpha", "crm undo")?;
     bed.is_whole()?;
     bed.sh("alpha", "crm configure delete r0 && crm undo")?;
