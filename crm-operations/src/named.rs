@@ -1,7 +1,7 @@
 //! Finds nodes, resources and volumes by name, and suggests similar names.
 
 use crm_core::check::nearest;
-use crm_core::cib::{Cib, Constraint, Pool, Primitive, Resource, Volume, volume_of};
+use crm_core::cib::{Cib, Constraint, NvSet, Pool, Primitive, Resource, Volume, volume_of};
 use crm_core::refusal::{Code, Refusal};
 
 fn unknown(kind: &str, name: &str, known: &[&str]) -> Refusal {
@@ -110,8 +110,18 @@ pub fn owner<'a>(cib: &'a Cib, volume: &str) -> Option<&'a str> {
 /// that.
 #[must_use]
 pub fn promotes_by_use(primitive: &Primitive, volume: &Volume) -> bool {
-    let mut values = primitive.params.pairs.iter().flat_map(|nv| &nv.value);
-    volume.options.auto_promote() && values.any(|value| volume.has_device(value))
+    volume.options.auto_promote() && opens(&primitive.params, volume)
+}
+
+/// Returns whether a parameter names the device of a volume, under any rule.
+pub(crate) fn opens(params: &NvSet, volume: &Volume) -> bool {
+    let blocks = params.blocks();
+    let written = blocks.iter().flat_map(|block| &block.pairs).map(|pair| &pair.value);
+    let values = params.pairs.iter().map(|pair| &pair.value).chain(written);
+    values
+        .filter_map(Option::as_deref)
+        .flat_map(|value| value.split([' ', ',', '=', ':']).chain([value]))
+        .any(|word| volume.has_device(word))
 }
 
 /// Returns the object whose `target-role` applies to `id`: the clone for a cloned resource, else

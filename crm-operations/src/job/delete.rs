@@ -85,19 +85,8 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
 /// volume.
 fn is_named_outside(cib: &Cib, volume: &Volume, own: &[&str]) -> bool {
     cib.sets().into_iter().any(|(id, _, set)| {
-        opens(set, volume) && cib.top_of(id).is_some_and(|top| !own.contains(&top.id()))
+        named::opens(set, volume) && cib.top_of(id).is_some_and(|top| !own.contains(&top.id()))
     })
-}
-
-/// Returns whether a parameter names the device of a volume, under any rule.
-fn opens(params: &NvSet, volume: &Volume) -> bool {
-    let blocks = params.blocks();
-    let written = blocks.iter().flat_map(|block| &block.pairs).map(|pair| &pair.value);
-    let values = params.pairs.iter().map(|pair| &pair.value).chain(written);
-    values
-        .filter_map(Option::as_deref)
-        .flat_map(|value| value.split([' ', ',', '=', ':']).chain([value]))
-        .any(|word| volume.has_device(word))
 }
 
 /// Returns the outermost resources that colocations and orders tie to this one, at any distance.
@@ -126,9 +115,9 @@ fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
     let volumes = Vec::from_iter(managed.filter_map(|(name, _)| cib.volume(name)));
     let tied = tied_to(cib, service);
     let all = cib.primitives();
-    let is_user = volumes
-        .iter()
-        .all(|volume| all.iter().any(|p| top(&p.id) == Some(service) && opens(&p.params, volume)));
+    let is_user = volumes.iter().all(|volume| {
+        all.iter().any(|p| top(&p.id) == Some(service) && named::opens(&p.params, volume))
+    });
     let may_find_it = |p: &Primitive| {
         let needs_a_disk = matches!(
             p.agent.kind.as_str(),
@@ -136,7 +125,7 @@ fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
         );
         // A device under a rule does not say which disk it takes elsewhere.
         let usual = NvSet::from_iter(p.params.pairs.iter().cloned());
-        let names_a_volume = cib.volumes.iter().any(|volume| opens(&usual, volume));
+        let names_a_volume = cib.volumes.iter().any(|volume| named::opens(&usual, volume));
         (!is_user || needs_a_disk && !names_a_volume) && managers.iter().all(|(_, id)| *id != p.id)
     };
     volumes.iter().any(|volume| is_named_outside(cib, volume, &[service, disk]))
@@ -198,7 +187,7 @@ pub fn deletion(state: &State, asker: Asker<'_>, name: &str) -> Result<Command, 
         return Err(Refusal::new(Code::InUse, why).about(name).remedy("crm delete SERVICE"));
     }
     let mut sets = state.cib.sets().into_iter().filter(|_| volume.options.auto_promote());
-    if let Some((id, ..)) = sets.find(|(_, _, set)| opens(set, volume)) {
+    if let Some((id, ..)) = sets.find(|(_, _, set)| named::opens(set, volume)) {
         let why = format!("the resource `{id}` has its data on `{name}`");
         let remedy = "first delete that resource, or give it another device";
         return Err(Refusal::new(Code::InUse, why).about(name).remedy(remedy));
