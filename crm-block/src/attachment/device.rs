@@ -1,6 +1,6 @@
 //! The device of an attachment: when it exists, and when its use begins and ends.
 
-use super::{Attachment, PATIENCE, State, Use, lock};
+use super::{Attachment, Note, PATIENCE, State, Use, lock};
 use crate::front::{self, Front, FrontError, FrontSpec, Io, Target};
 use crate::refusal::Refused;
 use crate::store::random;
@@ -188,6 +188,12 @@ impl Attachment {
             self.store(&state);
         }
         self.settle(state);
+    }
+
+    /// Checks whether a use has got its lease, and has not failed.
+    pub(crate) fn has_lease(&self) -> bool {
+        let Note { tenure, failed, .. } = &self.lock().note;
+        tenure.is_some_and(|tenure| tenure.has_begun()) && failed.is_none()
     }
 
     /// Checks whether it was given up.

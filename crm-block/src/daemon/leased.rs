@@ -85,8 +85,9 @@ impl Daemon {
         let name = spec.volume.clone();
         if let Some(own) = self.any_attachment(&name) {
             let old = own.spec();
-            let is_idle = own.usage().wish.is_none();
-            if old.day0 != spec.day0 || old.auto_promote != spec.auto_promote && is_idle {
+            // The log takes that change only while nobody has a lease, and grants none from before.
+            let is_switched = old.auto_promote != spec.auto_promote && !own.has_lease();
+            if old.day0 != spec.day0 || is_switched {
                 own.give_up();
             }
             let kind = |one: &proto::Attachment| (one.day0, one.auto_promote, one.device.clone());

@@ -4,7 +4,7 @@ use super::command::{Command, Edit, Outcome, TrialStep};
 use super::replica_reports::report;
 use super::state::State;
 use crate::cib::{Cib, Primitive, Volume};
-use crate::lease::{Lease, Right};
+use crate::lease::{LEVEL_OF_EXPECTING, Lease, Right};
 
 /// The feature level from which guests migrate on their volumes, and a volume may have several
 /// writers (ADR-0049).
@@ -106,6 +106,19 @@ impl State {
     /// Updates the leases for a configuration that is about to replace the present one.
     pub(super) fn adopt_leases(&mut self, cib: &Cib) {
         let before = &self.cib;
+        // A lease that was asked for before `auto-promote` changed is for a device that has to go.
+        let is_switched = |new: &&Volume| {
+            let differs = |old: &Volume| old.options.auto_promote() != new.options.auto_promote();
+            new.options.has_leases()
+                && before
+                    .volume(&new.name)
+                    .is_some_and(|old| old.options.has_leases() && differs(old))
+        };
+        if self.feature_level() >= LEVEL_OF_EXPECTING {
+            for volume in cib.volumes.iter().filter(is_switched) {
+                self.leases.entry(volume.name.clone()).or_default().epoch += 1;
+            }
+        }
         self.leases.retain(|name, lease| {
             let (Some(old), Some(new)) = (before.volume(name), cib.volume(name)) else {
                 return false;
@@ -117,5 +130,46 @@ impl State {
             lease.epoch += u64::from(*lease != known);
             old.day0 == new.day0 && new.options.has_leases()
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cib::VolumeOptions;
+    use std::sync::Arc;
+
+    fn with_auto_promote(value: &str) -> Cib {
+        let options = [("clients", "all"), ("auto-promote", value)];
+        let volume = Volume {
+            name: "r0".to_owned(),
+            size_bytes: 4096,
+            device: "/dev/drbd0".to_owned(),
+            replicas: Vec::new(),
+            port: 7789,
+            day0: 7,
+            assume_clean: true,
+            small_sectors: false,
+            options: VolumeOptions(options.map(|(k, v)| (k.to_owned(), v.to_owned())).into()),
+            far: [].into(),
+        };
+        Cib { volumes: vec![volume], ..Cib::default() }
+    }
+
+    #[test]
+    fn a_lease_that_was_asked_for_before_auto_promote_changed_is_not_granted() {
+        for (level, value, is_granted) in [
+            (LEVEL_OF_EXPECTING, "true", true),
+            (LEVEL_OF_EXPECTING, "false", false),
+            // An earlier build reads the same log, and must come to the same state.
+            (LEVEL_OF_SHARING, "false", true),
+        ] {
+            let cib = Arc::new(with_auto_promote("true"));
+            let mut state = State { level, cib, ..State::default() };
+            state.adopt_leases(&with_auto_promote(value));
+            let lease = Lease { epoch: 1, ..Lease::default() };
+            let outcome = state.set_lease("r0".to_owned(), 7, 0, lease);
+            assert_eq!(!matches!(outcome, Outcome::Stale), is_granted, "{level} {value}");
+        }
     }
 }
