@@ -53,6 +53,7 @@ mod checkpoints;
 mod leases;
 mod records;
 mod replicas;
+mod stopped_peers;
 
 use crate::cluster::Cluster;
 use crate::event::{Effect, VolumeSeen};
@@ -69,6 +70,7 @@ use records::Records;
 use replicas::{Disk, Replicas, day0, recorded_disk};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use stopped_peers::{StoppedPeers, is_stopped};
 
 /// Promotion score of a replica that is known to be the newest only by the record. Any other
 /// replica that may be promoted is preferred.
@@ -102,6 +104,7 @@ pub(crate) struct Volumes {
     records: Records,
     checkpoints: Checkpoints,
     leases: leases::Leases,
+    stopped_peers: StoppedPeers,
     /// Peers that the primary here has lost. Its writes wait until it may continue without them.
     asks: BTreeMap<String, BTreeSet<String>>,
     /// Peers that the primary here has reported as in sync again.
@@ -185,7 +188,8 @@ impl Volumes {
         let leases = leases.filter(|at| *at > me.now_ms());
         let arrival = self.leases.deadline(me.now_ms());
         let held = self.held.iter().filter_map(|held| held.until_ms).min();
-        let all = [self.records.deadline(cluster), checkpoint, leases, arrival, held];
+        let stopped = self.stopped_peers.deadline(me.now_ms());
+        let all = [self.records.deadline(cluster), checkpoint, leases, arrival, held, stopped];
         all.into_iter().flatten().min()
     }
 
@@ -252,8 +256,8 @@ impl Volumes {
     }
 
     /// Scores replicas that are not known to be the newest, while their missing peers are lost or
-    /// have lost their data. With a quorum, the newest record says which replicas have every
-    /// acknowledged write.
+    /// stopped, or have lost their data. With a quorum, the newest record says which replicas have
+    /// every acknowledged write.
     fn score_undecided(&self, cluster: &mut Cluster, out: &mut Outbox) {
         for seen in self.replicas.undecided() {
             let score = self.is_vouched(cluster, seen).then_some(VOUCHED_SCORE);
@@ -270,7 +274,11 @@ impl Volumes {
             && self.has_every_write(me, name)
             && !(away.is_empty() && without_data.is_empty())
             && away.iter().all(|node| {
-                !cluster.alive(node) || cluster.stands_aside(node) || lacks_disk(me, name, node)
+                !cluster.alive(node)
+                    || cluster.stands_aside(node)
+                    || lacks_disk(me, name, node)
+                    || self.stopped_peers.stays_away(cluster, name, node)
+                        && !self.replicas.is_outnumbered(me, name)
             })
     }
 
@@ -329,6 +337,7 @@ impl Volumes {
         self.exclude(&cluster.me, out);
         self.doubt(&cluster.me, out);
         self.recover_excluded(cluster, out);
+        self.stopped_peers.update(cluster, &self.replicas);
         self.score_undecided(cluster, out);
         self.drop_peers(cluster, out);
         self.record_peers(cluster, out);
@@ -578,6 +587,7 @@ impl Volumes {
         if !me.is_caught_up() && leases::takes_one(me, spec) {
             return Err("it needs a lease, and this node does not write to the log yet".to_owned());
         }
+        self.name_successors(cluster, spec);
         let Some(volume) = promoted_volume(spec) else { return Ok(Some(order)) };
         let Some(definition) = me.volume(&volume) else { return Ok(Some(order)) };
         if definition.options.has_leases() {
@@ -611,6 +621,17 @@ impl Volumes {
         }
         self.held.push(Held { order, volume, without: lost, until_ms });
         Ok(None)
+    }
+
+    /// Tells the stop of a replica which peers can go on with the volume. After a crash, such a
+    /// peer is the target of a short resync, and cannot be promoted if its source leaves.
+    fn name_successors(&self, cluster: &Cluster, spec: &mut OpSpec) {
+        let Some(volume) = volume_in(spec, "stop") else { return };
+        let mut peers = self.records.get(&cluster.me, &volume).in_sync;
+        peers.retain(|node| {
+            node != cluster.me.name() && cluster.alive(node) && !is_stopped(cluster, &volume, node)
+        });
+        spec.params.insert("CRM_meta_successors".to_owned(), Vec::from_iter(peers).join(" "));
     }
 
     /// Checks whether the data plane still follows a primary that does not count as lost. The
@@ -692,8 +713,13 @@ impl Volumes {
 
 /// Returns the volume that an operation promotes.
 fn promoted_volume(spec: &OpSpec) -> Option<String> {
+    volume_in(spec, "promote")
+}
+
+/// Returns the volume of an operation, if it is the one named `op`.
+fn volume_in(spec: &OpSpec, op: &str) -> Option<String> {
     let volume = volume_of(&spec.agent, |name| spec.params.get(name).map(String::as_str));
-    volume.filter(|_| spec.op == "promote").map(str::to_owned)
+    volume.filter(|_| spec.op == op).map(str::to_owned)
 }
 
 /// Sets the promotion score of the resources that manage a volume.

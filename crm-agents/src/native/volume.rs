@@ -32,6 +32,8 @@ const UNANSWERED: &str = "talk to crm-blockd (is it running?)";
 const RELEASE: Duration = Duration::from_millis(250);
 /// What a stop keeps of its time for its own work while it waits for another node.
 const RESERVE: Duration = Duration::from_secs(5);
+/// How long a stop waits for a resync to begin, and to show its speed.
+const RESYNC: Duration = Duration::from_secs(3);
 /// The least time that blockd gets for an answer.
 const ANSWER: Duration = Duration::from_secs(1);
 /// Pause between two attempts, in milliseconds.
@@ -401,6 +403,7 @@ fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
     match outlast_server(context, volume) {
         Ok(instance) if instance.is_up() => {
             let stopped = demote(context, volume, instance.device())
+                .map(|()| outlast_resync(context, volume))
                 .and_then(|()| Ok(take_down(context, volume)?));
             // crmd takes down a replica that the log has dropped, and may just have been faster.
             // A failed stop would get this node fenced.
@@ -421,8 +424,7 @@ fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
 /// resigns a moment after the last demotion. A replica that leaves before that is out of sync, and
 /// could not start the volume later without that server. Returns what runs here after the wait.
 fn outlast_server(context: &Context, volume: &str) -> Result<Instance, Refusal> {
-    let (begun, left) = (Instant::now(), context.left());
-    let limit = left.saturating_sub(RESERVE).max(left / 2);
+    let (begun, limit) = (Instant::now(), time_for_peers(context));
     let serves = |peer: &PeerStatus| peer.primary && peer.connection == Connection::Connected;
     let mut instance = Instance::of(context, volume, Duration::ZERO)?;
     while let Instance { replica: Some(replica), usage: Some(usage) } = &instance
@@ -434,6 +436,44 @@ fn outlast_server(context: &Context, volume: &str) -> Result<Instance, Refusal> 
         instance = Instance::of(context, volume, AWAY.min(context.left() / 2))?;
     }
     Ok(instance)
+}
+
+/// Waits for the resync of each peer that could go on with the volume, unless it cannot end in
+/// time. A crash of blockd starts one, and its target cannot be promoted before the end.
+fn outlast_resync(context: &Context, volume: &str) {
+    let (begun, limit) = (Instant::now(), time_for_peers(context));
+    let successors = context.meta("successors").unwrap_or_default();
+    let is_awaited = |peer: &PeerStatus| {
+        successors.split_whitespace().any(|node| node == peer.node)
+            && will_be_resynced(peer, begun.elapsed(), limit)
+    };
+    // If there is no status, the stop goes on and finds out why.
+    while !successors.is_empty()
+        && status(context, volume, AWAY).is_ok_and(|own| own.peers.iter().any(is_awaited))
+    {
+        pause();
+    }
+}
+
+/// Returns whether a resync of this peer may end within `limit`, of which `waited` is over.
+fn will_be_resynced(peer: &PeerStatus, waited: Duration, limit: Duration) -> bool {
+    let Some(left) = limit.checked_sub(waited) else { return false };
+    match peer.connection {
+        Connection::SyncSource => {
+            let seconds = peer.out_of_sync_bytes.checked_div(peer.resync_rate);
+            waited < RESYNC || seconds.is_none_or(|seconds| seconds <= left.as_secs())
+        }
+        Connection::Connecting | Connection::Connected => {
+            waited < RESYNC && peer.out_of_sync_bytes > 0
+        }
+        Connection::StandAlone | Connection::SyncTarget => false,
+    }
+}
+
+/// Returns how long a stop may wait for other nodes.
+fn time_for_peers(context: &Context) -> Duration {
+    let left = context.left();
+    left.saturating_sub(RESERVE).max(left / 2)
 }
 
 /// Takes a demoted volume down. On a slow disk, a change of its replica's role may still be going

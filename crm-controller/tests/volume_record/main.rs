@@ -4,6 +4,7 @@
 mod checkpoints;
 mod former_primary;
 mod own_writes;
+mod stopped_peers;
 
 use crm_controller::{Controller, Effect, Event, Leadership, Peer, Start, VolumeSeen};
 use crm_core::cib::{AgentName, Cib, NvSet, Primitive, Replica, Resource, Role, Volume};

@@ -4,8 +4,8 @@ from . import (aliases, blank_sources, comebacks, damage, deletion, devices, div
                late_force, late_removal, late_swaps, lost_blocks, lost_devices, meanwhile, mishaps,
                missed_removal, mounts, namesakes, new_cluster, no_room, no_serial, old_devices,
                own_writes, primaries, recovered, rejoined, reloads, restore, returns, reuse,
-               rollbacks, rules, second_copies, small_disks, stale_disks, strangers, streams,
-               survivors, swaps, uncompared, unflushed)
+               rollbacks, rules, second_copies, small_disks, stale_disks, stopped_peers, strangers,
+               streams, survivors, swaps, uncompared, unflushed)
 from .case import CASES
 
 __all__ = ["CASES", "aliases", "blank_sources", "comebacks", "damage", "deletion", "devices",
@@ -14,5 +14,5 @@ __all__ = ["CASES", "aliases", "blank_sources", "comebacks", "damage", "deletion
            "lost_blocks", "lost_devices", "meanwhile", "mishaps", "missed_removal", "mounts",
            "namesakes", "new_cluster", "no_room", "no_serial", "old_devices", "own_writes",
            "primaries", "recovered", "rejoined", "reloads", "restore", "returns", "reuse",
-           "rollbacks", "rules", "second_copies", "small_disks", "stale_disks", "strangers",
-           "streams", "survivors", "swaps", "uncompared", "unflushed"]
+           "rollbacks", "rules", "second_copies", "small_disks", "stale_disks", "stopped_peers",
+           "strangers", "streams", "survivors", "swaps", "uncompared", "unflushed"]

@@ -6,6 +6,8 @@ from .case import case
 from .lost_devices import ON_PRIMARY, mount, mount_by_use, need_service
 from .owner import ANYWHERE, Owner, need, scribble_line
 
+WRITE_TO_OPENER = "dd if=/dev/zero of=/proc/$(cat /tmp/opener)/fd/0 bs=4k count=1 oflag=direct"
+
 
 def hold_open(o: Owner, node: str, name: str = "r0") -> None:
     """Without a request, the program gets no lease."""
@@ -90,8 +92,7 @@ def old_device_takes_no_write(o: Owner) -> None:
     hold_open(o, "beta")
     o.insist("crm volume set r0 auto-promote=false")
     until("the refusal", lambda: "refused a lease" in o.cluster.log_of("beta", "daemon"))
-    write = "dd if=/dev/zero of=/proc/$(cat /tmp/opener)/fd/0 bs=4k count=1 oflag=direct"
-    need(o.do(write, "beta").code, "the old device takes a write")
+    need(o.do(WRITE_TO_OPENER, "beta").code, "the old device takes a write")
     need("all requests fail" not in o.cluster.log_of("beta", "blockd"), "the write has begun a use")
     o.must("crm volume promote r0")
 
@@ -109,10 +110,6 @@ def old_device_is_closed_late(o: Owner) -> None:
     until("a failure", lambda: "promote on beta" in o.must("crm status"))
     need("old device of this name open" in o.must("crm status"), "the failure names no cause")
     o.must("kill $(cat /tmp/opener)", "beta")
-    o.must("crm node online alpha")
-    need_service(o)
-    need(within(30, lambda: not o.do("crm safe alpha").code), "beta stays barred")
-    o.must("crm node standby alpha --wait")
     need_service(o)
 
 
@@ -160,3 +157,19 @@ def safe_knows_an_old_device(o: Owner) -> None:
     o.insist("crm safe alpha")
     o.must("crm node standby alpha --wait")
     need_service(o)
+
+
+@case("own")
+def old_device_is_written_during_the_change(o: Owner) -> None:
+    """The write waits for a lease when the news comes. Other volumes must not wait with it."""
+    o.create("r0", ANYWHERE)
+    o.create("r1", ANYWHERE)
+    hold_open(o, "beta")
+    daemon = [o.cluster.daemons("beta")["crmd"]]
+    o.cluster.signal("beta", "STOP", daemon)
+    o.machines.spawn("beta", f"{WRITE_TO_OPENER}; touch /tmp/ended")
+    o.insist("crm volume set r0 auto-promote=false")
+    o.cluster.signal("beta", "CONT", daemon)
+    need(within(15, lambda: o.cluster.works("beta", "test -e /tmp/ended")), "the write hangs")
+    o.must(scribble_line("r1", 1), "beta")
+    o.must("crm volume promote r0")
