@@ -400,10 +400,13 @@ fn done(status: &VolumeStatus) -> bool {
 }
 
 fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
-    match outlast_server(context, volume) {
+    let left = context.left();
+    // All waits for other nodes end then.
+    let until = Instant::now() + left.saturating_sub(RESERVE).max(left / 2);
+    match outlast_server(context, volume, until) {
         Ok(instance) if instance.is_up() => {
             let stopped = demote(context, volume, instance.device())
-                .map(|()| outlast_resync(context, volume))
+                .map(|()| outlast_resync(context, volume, until))
                 .and_then(|()| Ok(take_down(context, volume)?));
             // crmd takes down a replica that the log has dropped, and may just have been faster.
             // A failed stop would get this node fenced.
@@ -423,13 +426,13 @@ fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
 /// Waits until the server of a volume with leases has resigned, unless it still has a user. It
 /// resigns a moment after the last demotion. A replica that leaves before that is out of sync, and
 /// could not start the volume later without that server. Returns what runs here after the wait.
-fn outlast_server(context: &Context, volume: &str) -> Result<Instance, Refusal> {
-    let (begun, limit) = (Instant::now(), time_for_peers(context));
+fn outlast_server(context: &Context, volume: &str, until: Instant) -> Result<Instance, Refusal> {
+    let for_the_news = until.min(Instant::now() + RELEASE);
     let serves = |peer: &PeerStatus| peer.primary && peer.connection == Connection::Connected;
     let mut instance = Instance::of(context, volume, Duration::ZERO)?;
     while let Instance { replica: Some(replica), usage: Some(usage) } = &instance
         && replica.peers.iter().any(serves)
-        && begun.elapsed() < if usage.unused { limit } else { limit.min(RELEASE) }
+        && Instant::now() < if usage.unused { until } else { for_the_news }
     {
         pause();
         // A worker that dies meanwhile is replaced, and brings the replica up again.
@@ -438,42 +441,43 @@ fn outlast_server(context: &Context, volume: &str) -> Result<Instance, Refusal> 
     Ok(instance)
 }
 
-/// Waits for the resync of each peer that could go on with the volume, unless it cannot end in
-/// time. A crash of blockd starts one, and its target cannot be promoted before the end.
-fn outlast_resync(context: &Context, volume: &str) {
-    let (begun, limit) = (Instant::now(), time_for_peers(context));
+/// Waits for the resync of a peer that has to go on with the volume, unless it cannot end in time.
+/// A crash of blockd starts one, and its target cannot be promoted before the end.
+fn outlast_resync(context: &Context, volume: &str, until: Instant) {
+    let begun = Instant::now();
     let successors = context.meta("successors").unwrap_or_default();
-    let is_awaited = |peer: &PeerStatus| {
-        successors.split_whitespace().any(|node| node == peer.node)
-            && will_be_resynced(peer, begun.elapsed(), limit)
+    let is_needed = |own: VolumeStatus| {
+        let is_successor = |peer: &&PeerStatus| successors.split(' ').any(|node| node == peer.node);
+        let mut peers = own.peers.iter().filter(is_successor);
+        let left = until.saturating_duration_since(Instant::now());
+        let is_ready = |peer: &PeerStatus| {
+            peer.connection == Connection::Connected && peer.disk == DiskState::UpToDate
+        };
+        !peers.clone().any(is_ready) && peers.any(|p| will_be_resynced(p, begun.elapsed(), left))
     };
     // If there is no status, the stop goes on and finds out why.
     while !successors.is_empty()
-        && status(context, volume, AWAY).is_ok_and(|own| own.peers.iter().any(is_awaited))
+        && Instant::now() < until
+        && status(context, volume, AWAY).is_ok_and(is_needed)
     {
         pause();
     }
 }
 
-/// Returns whether a resync of this peer may end within `limit`, of which `waited` is over.
-fn will_be_resynced(peer: &PeerStatus, waited: Duration, limit: Duration) -> bool {
-    let Some(left) = limit.checked_sub(waited) else { return false };
+/// Returns whether a resync of this peer may end in the time that is `left`.
+fn will_be_resynced(peer: &PeerStatus, waited: Duration, left: Duration) -> bool {
     match peer.connection {
         Connection::SyncSource => {
             let seconds = peer.out_of_sync_bytes.checked_div(peer.resync_rate);
-            waited < RESYNC || seconds.is_none_or(|seconds| seconds <= left.as_secs())
+            // The last step, a flush of both disks, shows no progress.
+            let is_sent = peer.out_of_sync_bytes == 0;
+            waited < RESYNC || is_sent || seconds.is_some_and(|s| s <= left.as_secs())
         }
         Connection::Connecting | Connection::Connected => {
             waited < RESYNC && peer.out_of_sync_bytes > 0
         }
         Connection::StandAlone | Connection::SyncTarget => false,
     }
-}
-
-/// Returns how long a stop may wait for other nodes.
-fn time_for_peers(context: &Context) -> Duration {
-    let left = context.left();
-    left.saturating_sub(RESERVE).max(left / 2)
 }
 
 /// Takes a demoted volume down. On a slow disk, a change of its replica's role may still be going

@@ -25,10 +25,11 @@ impl StoppedPeers {
     /// Begins the wait for each peer that is stopped now, and forgets all others.
     pub(super) fn update(&mut self, cluster: &Cluster, replicas: &Replicas) {
         let before = std::mem::take(&mut self.until_ms);
+        let from_now_ms = cluster.me.now_ms() + START_MS;
         for seen in replicas.undecided().filter(|_| cluster.me.quorate()) {
             for node in seen.away.iter().filter(|node| is_stopped(cluster, &seen.name, node)) {
                 let key = (seen.name.clone(), node.clone());
-                let until_ms = before.get(&key).copied().unwrap_or(cluster.me.now_ms() + START_MS);
+                let until_ms = before.get(&key).copied().unwrap_or(from_now_ms);
                 self.until_ms.insert(key, until_ms);
             }
         }
