@@ -47,13 +47,16 @@ impl StoppedPeers {
     }
 }
 
-/// Checks whether a node is online, and says that the resource of a volume is stopped there.
+/// Checks whether a node is online, and does not say that the resource of a volume runs there. With
+/// `resource-discovery=never`, it says nothing.
 pub(super) fn is_stopped(cluster: &Cluster, volume: &str, node: &str) -> bool {
     let (managers, status) =
         (cluster.me.managers(volume), cluster.me.state().status.nodes.get(node));
     let rests = |id: &String| {
         let history = status.and_then(|status| status.resources.get(id));
-        history.is_some_and(|one| one.role == Some(Role::Stopped) && one.pending.is_none())
+        history.is_none_or(|one| {
+            one.role.is_none_or(|role| role == Role::Stopped) && one.pending.is_none()
+        })
     };
     cluster.online(node) && !managers.is_empty() && managers.iter().all(rests)
 }
