@@ -157,6 +157,11 @@ fn restorable(
                 shell
                     .ui
                     .say(&format!("the volume {} comes back with the data on {source}", old.name));
+                if state.in_standby(&source) && manager(earlier, &old.name).is_some() {
+                    shell
+                        .ui
+                        .say(&format!("warning: it starts only after: crm node online {source}"));
+                }
                 volumes.push(old.clone());
             }
             Err(fail) => {

@@ -119,7 +119,9 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         }
     }
     let whole = |node: &&String| complete.contains(*node) && !new.far.contains(*node);
-    let Some(source) = untouched.iter().find(whole).cloned() else {
+    // Their data is equal. In standby, a resource would not start the source.
+    let best = untouched.iter().filter(whole).min_by_key(|node| state.in_standby(node));
+    let Some(source) = best.cloned() else {
         let why = "no disk with all of its data is unchanged".to_owned();
         return Err(no(Code::DataLoss, why).remedy(remedy));
     };

@@ -2,6 +2,7 @@
 
 use super::{Code, Problem, Severity, Subject};
 use crate::drafts::whole;
+use crate::named::manager;
 use crate::status::leases::is_unserved;
 use crate::status::picture::Picture;
 use crate::status::replicas::{self, Condition};
@@ -98,10 +99,16 @@ fn replica(reply: &StatusReply, volume: &str, node: &str) -> Option<Problem> {
             let far = replicas::is_far(reply, volume, node);
             let what = if far { "is far, and gets no data" } else { "is not up to date" };
             let behind = problem(Code::ReplicaBehind, volume, &format!("{node} {what}"));
-            Some(behind.remedy(if reply.state.in_standby(node) {
-                format!("crm node online {node} (standby stops the replica, too)")
-            } else {
-                look
+            let rests = |node: &str| reply.state.in_standby(node);
+            let good = reply.state.up_to_date(volume);
+            let source = good.first().filter(|_| good.iter().all(|node| rests(node)));
+            let source = source.filter(|_| manager(&reply.state.cib, volume).is_some());
+            Some(behind.remedy(match source {
+                _ if rests(node) => {
+                    format!("crm node online {node} (standby stops the replica, too)")
+                }
+                Some(source) => format!("crm node online {source} (it has the newest data)"),
+                None => look,
             }))
         }
     }

@@ -37,6 +37,31 @@ def start_beside_a_ban(o: Owner) -> None:
 
 
 @case("own")
+def start_beside_a_ban_without_probes(o: Owner) -> None:
+    """The other node says nothing about the resource."""
+    ban = "crm configure location ban r0-disks resource-discovery=never -inf: alpha"
+    start_without_alpha(o, f"{ban} && crm resource cleanup r0-disks", "crm configure delete ban")
+
+
+@case("own")
+def deleted_volume_returns_beside_a_standby(o: Owner) -> None:
+    """Both disks have all data. The source has to be the one whose replica can start."""
+    o.filled("r0")
+    o.manage("r0")
+    data = write(o, "r0", "alpha")
+    o.must("crm resource stop r0-disks --wait")
+    saved = o.export()
+    o.must("crm --force --wait configure delete r0-disks r0-disk r0")
+    o.rest()
+    o.must("crm node standby alpha --wait")
+    o.must("crm apply -", text=saved)
+    o.must("crm resource start r0-disks")
+    need_promotion(o, "beta", data)
+    o.must("crm node online alpha")
+    o.need_copies("r0", data)
+
+
+@case("own")
 def start_beside_a_standby_with_newer_data(o: Owner) -> None:
     """The replica that starts has missed writes, so it has to wait."""
     o.filled("r0")
@@ -45,6 +70,8 @@ def start_beside_a_standby_with_newer_data(o: Owner) -> None:
     newer = write(o, "r0", "alpha")
     o.must("crm node standby alpha --force --wait && crm node online beta")
     need(not within(15, lambda: o.has_device("r0", "beta")), "old data is promoted")
+    said = o.do("crm status --check; crm cluster health").text
+    need("crm node online alpha (it has the newest" in said, f"no remedy is named: {said}")
     o.must("crm node online alpha")
     o.need_copies("r0", newer)
 
