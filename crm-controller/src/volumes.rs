@@ -606,6 +606,10 @@ impl Volumes {
         if me.is_catching_up() {
             return Err("this node has not read the newest entries of the log yet".to_owned());
         }
+        if let Some(node) = record.in_sync.iter().find(|n| is_unprobed_primary(cluster, &volume, n))
+        {
+            return Err(format!("{volume} is primary on {node}, where its resource is not probed"));
+        }
         let progress = self.checkpoints.progress(me, &volume);
         if progress == Progress::Behind {
             return Err(went_back(&volume));
@@ -742,6 +746,19 @@ fn report_failure(cluster: &mut Cluster, volume: &str, reason: &str, out: &mut O
 
 fn lost_device(volume: &str) -> String {
     format!("volume {volume} lost its device with its daemon")
+}
+
+/// Checks whether another node that is online has a primary of which the planner cannot know. A
+/// cleanup leads to that where `resource-discovery` is `never`.
+fn is_unprobed_primary(cluster: &Cluster, volume: &str, node: &str) -> bool {
+    let (me, state) = (&cluster.me, cluster.me.state());
+    let role = |id: &String| state.status.nodes.get(node)?.resources.get(id)?.role;
+    let managers = me.managers(volume);
+    node != me.name()
+        && cluster.online(node)
+        && !managers.is_empty()
+        && managers.iter().all(|id| role(id).is_none())
+        && crm_core::report::replicas::report(state, volume, node).is_some_and(|own| own.primary)
 }
 
 /// Checks whether a node says that it cannot open the disk of its replica, which so cannot connect.
