@@ -1,6 +1,6 @@
 //! Explains one resource, volume or member of a live cluster.
 
-use crate::job::banned;
+use crate::barred::banned;
 use crate::problem::few;
 use crate::safety::{Answer, Safety, Way};
 use crate::status::picture::Picture;

@@ -7,6 +7,7 @@
 pub mod action;
 pub mod admission;
 pub mod alarm;
+pub mod barred;
 pub mod drafts;
 pub mod explain;
 pub mod handlers;

@@ -17,6 +17,7 @@ use crm_core::refusal::{Code, Refusal};
 use crm_core::temporary;
 use crm_core::text::show;
 use crm_operations::admission::restore::{self, Restored};
+use crm_operations::barred::needed_to_start;
 use crm_operations::named::manager;
 use crm_proto::local::Request;
 use std::collections::BTreeSet;
@@ -152,15 +153,14 @@ fn restorable(
             (!restore::is_being_released(&now.state, old)).then_some(())
         })?;
         let state = shell.daemon.status()?.state;
-        match shell.judge(false, |facts| restore::check(&state, old, facts.inspect)) {
+        match shell.judge(false, |facts| restore::check(&state, earlier, old, facts.inspect)) {
             Ok(Restored { source, .. }) => {
                 shell
                     .ui
                     .say(&format!("the volume {} comes back with the data on {source}", old.name));
-                if state.in_standby(&source) && manager(earlier, &old.name).is_some() {
-                    shell
-                        .ui
-                        .say(&format!("warning: it starts only after: crm node online {source}"));
+                let needed = needed_to_start(&state, earlier, &old.name, &source);
+                if let Some(command) = needed.filter(|_| manager(earlier, &old.name).is_some()) {
+                    shell.ui.say(&format!("warning: it starts only after: {command}"));
                 }
                 volumes.push(old.clone());
             }

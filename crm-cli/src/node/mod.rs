@@ -18,7 +18,9 @@ use crate::volume::last_copy;
 use attributes::Kind;
 use crm_core::operation::Operation;
 use crm_core::store::Edit;
-use crm_operations::safety::last_copy::{check as check_copies, served_in_standby};
+use crm_operations::safety::last_copy::{
+    check as check_copies, served_in_standby, stuck_in_standby,
+};
 use crm_operations::safety::{Way, stopped_since};
 use crm_proto::local::{Reply, Request, StatusReply};
 use std::time::{Duration, Instant};
@@ -83,7 +85,8 @@ fn standby(shell: &mut Shell<'_>, args: StandbyArgs) -> Result<(), Fail> {
     let before = shell.daemon.status()?;
     let names: Vec<&str> = nodes.iter().map(String::as_str).collect();
     let agreed = safe::consent(shell, &before, &names, Way::Standby, force || shell.force)?;
-    if let Some(warning) = served_in_standby(&before, &names) {
+    let warnings = [served_in_standby(&before, &names), stuck_in_standby(&before, &names)];
+    for warning in warnings.into_iter().flatten() {
         shell.ui.say(&format!("warning: {warning}"));
     }
     let version = if lifetime.as_deref() == Some("reboot") {

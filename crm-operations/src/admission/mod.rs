@@ -168,7 +168,7 @@ fn checked(
         }
     }
     for new in &added {
-        let restored = restore::decisions(state, new, consent, facts.inspect)?;
+        let restored = restore::decisions(state, &cib, new, consent, facts.inspect)?;
         consent.check(|| newest::adopt(state, new, &restored, facts.inspect));
         consent.check(|| source::keep_identity(state, new, facts.inspect));
         more.extend(restored);

@@ -8,8 +8,9 @@ use super::source::{
     earlier, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
 };
 use super::{Consent, Inspect, unknown};
+use crate::barred::needed_to_start;
 use crate::status::replicas::on_no_member;
-use crm_core::cib::{Replica, Volume};
+use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::report::{FoundReplica, NoReport};
@@ -49,11 +50,17 @@ pub(super) fn is_closed(state: &State, name: &str) -> Result<(), Refusal> {
     })
 }
 
-/// Looks whether a volume can come back with the data that it had when it was deleted.
+/// Looks whether a volume can come back with the data that it had when it was deleted. `cib` has
+/// the resources that it is to have then.
 ///
 /// # Errors
 /// A node is away or silent, or no disk with all of the data is untouched.
-pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restored, Refusal> {
+pub fn check(
+    state: &State,
+    cib: &Cib,
+    new: &Volume,
+    inspect: Inspect<'_>,
+) -> Result<Restored, Refusal> {
     let name = &new.name;
     let no = |code, why: String| {
         Refusal::new(code, format!("the deleted volume {name} cannot be restored: {why}"))
@@ -119,8 +126,9 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         }
     }
     let whole = |node: &&String| complete.contains(*node) && !new.far.contains(*node);
-    // Their data is equal. In standby, a resource would not start the source.
-    let best = untouched.iter().filter(whole).min_by_key(|node| state.in_standby(node));
+    // Their data is equal. The others wait until the source starts.
+    let waits = |node: &&String| needed_to_start(state, cib, name, node).is_some();
+    let best = untouched.iter().filter(whole).min_by_key(waits);
     let Some(source) = best.cloned() else {
         let why = "no disk with all of its data is unchanged".to_owned();
         return Err(no(Code::DataLoss, why).remedy(remedy));
@@ -198,11 +206,12 @@ fn keep_ahead(state: &State, new: &Volume, replica: &Replica) -> Result<(), Refu
 /// Returns the decisions that restore a volume; none for a volume that starts anew.
 pub(super) fn decisions(
     state: &State,
+    cib: &Cib,
     new: &Volume,
     consent: &mut Consent,
     inspect: Inspect<'_>,
 ) -> Result<Vec<Command>, Refusal> {
-    let all = consent.decide(|force| choose(state, new, force, inspect))?;
+    let all = consent.decide(|force| choose(state, cib, new, force, inspect))?;
     let chosen = all.iter().find_map(|command| match command {
         Command::DecideReplica { node, decision: Decision::Source, .. } => Some(node),
         _ => None,
@@ -248,6 +257,7 @@ fn checks_on_the_nodes(
 
 fn choose(
     state: &State,
+    cib: &Cib,
     new: &Volume,
     force: bool,
     inspect: Inspect<'_>,
@@ -264,7 +274,7 @@ fn choose(
         let source = new.near().find(known);
         return Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))));
     };
-    match check(state, new, inspect) {
+    match check(state, cib, new, inspect) {
         Ok(Restored { source, untouched, unreleased }) => {
             let taken = untouched.into_iter().chain(unreleased);
             let taken = taken.map(|node| decide(node, Decision::Take));

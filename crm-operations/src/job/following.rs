@@ -1,20 +1,15 @@
 //! Lets the resource of a volume follow when a job changes its replicas or clients.
 
 use super::definition::with_volume;
+use crate::barred::{bans, runner};
 use crate::named;
 use crate::record::{At, Next, active_on};
 use crm_core::cib::{Cib, Constraint, Location, LocationTarget, Resource, Score, Volume};
 use crm_core::operation::End;
 use crm_core::store::State;
-use std::collections::BTreeMap;
 
 /// How long the instance of a removed replica may take to stop, in milliseconds.
 const STOP_MS: u64 = 60_000;
-
-/// Returns the outermost resource that runs a volume.
-pub(super) fn runner<'a>(cib: &'a Cib, volume: &str) -> Option<&'a str> {
-    cib.top_of(named::manager(cib, volume)?).map(Resource::id)
-}
 
 /// Returns the volumes that are primary only where this one is, as those of two NFS shares are.
 pub(super) fn companions<'a>(cib: &'a Cib, volume: &'a str) -> impl Iterator<Item = &'a Volume> {
@@ -26,22 +21,6 @@ pub(super) fn companions<'a>(cib: &'a Cib, volume: &'a str) -> impl Iterator<Ite
     });
     let disks = tied.filter(|id| matches!(cib.resource(id), Some(Resource::Clone(_))));
     disks.filter_map(|id| cib.volumes.iter().find(|other| runner(cib, &other.name) == Some(id)))
-}
-
-/// Returns the locations that keep a resource off a node in any role.
-fn bans<'a>(cib: &'a Cib, id: &'a str) -> impl Iterator<Item = &'a Location> {
-    cib.constraints.iter().filter_map(move |constraint| match constraint {
-        Constraint::Location(one) => one.bans(id).then_some(one),
-        Constraint::Colocation(_) | Constraint::Order(_) => None,
-    })
-}
-
-/// Returns the nodes that a person has banned the resource of a volume from, with the reason.
-pub(crate) fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
-    let all = runner(cib, volume).into_iter().flat_map(|id| bans(cib, id));
-    all.filter(|ban| !ban.follows_replicas())
-        .map(|ban| (ban.node.clone(), format!("the location {} keeps the volume off it", ban.id)))
-        .collect()
 }
 
 /// Returns the configuration with a volume whose clients have changed, and its resource fitted.

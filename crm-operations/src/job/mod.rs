@@ -40,7 +40,6 @@ pub use copies::{before_discard, may_decide, may_discard, may_invalidate, may_pr
 pub use create::with_service;
 pub use definition::acceptance;
 pub use delete::{Parts, deletion, parts};
-pub(crate) use following::banned;
 pub use following::with_clients;
 pub use moves::{already, ban, made_for};
 

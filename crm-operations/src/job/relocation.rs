@@ -5,9 +5,10 @@
 //! keeps its data, and can still be the last copy. Only one whose disk has failed leaves at once.
 
 use super::definition::{acceptance, with_volume};
-use super::following::{banned, companions, followed, has_spare_instance, runner, trim};
+use super::following::{companions, followed, has_spare_instance, trim};
 use super::{moves, unmanaged};
 use crate::admission::unknown::only_if_blank;
+use crate::barred::{banned, runner};
 use crate::named;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on, is_stopped, role, unclaimed};
 use crate::status::replicas::{self, Condition, condition};

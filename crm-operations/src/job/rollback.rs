@@ -5,8 +5,8 @@
 //! name, and turns its old disks into a snapshot. So it is either done or not.
 
 use super::definition::{acceptance, with_volume};
-use super::following::runner;
 use super::unmanaged;
+use crate::barred::runner;
 use crate::drafts::receiving;
 use crate::named;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};

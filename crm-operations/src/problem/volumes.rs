@@ -1,6 +1,7 @@
 //! The problems of volumes and their replicas.
 
 use super::{Code, Problem, Severity, Subject};
+use crate::barred::needed_to_start;
 use crate::drafts::whole;
 use crate::named::manager;
 use crate::status::leases::is_unserved;
@@ -8,7 +9,9 @@ use crate::status::picture::Picture;
 use crate::status::replicas::{self, Condition};
 use crate::status::volume_troubles::{self, Trouble};
 use crm_core::refusal::Refusal;
+use crm_core::report::replicas::report;
 use crm_core::report::{DiskState, StatusReply};
+use crm_core::store::State;
 use std::collections::BTreeSet;
 
 fn problem(code: Code, volume: &str, what: &str) -> Problem {
@@ -99,17 +102,23 @@ fn replica(reply: &StatusReply, volume: &str, node: &str) -> Option<Problem> {
             let far = replicas::is_far(reply, volume, node);
             let what = if far { "is far, and gets no data" } else { "is not up to date" };
             let behind = problem(Code::ReplicaBehind, volume, &format!("{node} {what}"));
-            let rests = |node: &str| reply.state.in_standby(node);
-            let good = reply.state.up_to_date(volume);
-            let source = good.first().filter(|_| good.iter().all(|node| rests(node)));
-            let source = source.filter(|_| manager(&reply.state.cib, volume).is_some());
-            Some(behind.remedy(match source {
-                _ if rests(node) => {
-                    format!("crm node online {node} (standby stops the replica, too)")
-                }
-                Some(source) => format!("crm node online {source} (it has the newest data)"),
-                None => look,
+            Some(behind.remedy(if reply.state.in_standby(node) {
+                format!("crm node online {node} (standby stops the replica, too)")
+            } else {
+                start_of_the_newest(&reply.state, volume).unwrap_or(look)
             }))
         }
     }
+}
+
+/// Returns the remedy if the resource of a volume may start none of its up-to-date replicas.
+fn start_of_the_newest(state: &State, volume: &str) -> Option<String> {
+    manager(&state.cib, volume)?;
+    let good = state.up_to_date(volume);
+    let needed = good.iter().map(|node| needed_to_start(state, &state.cib, volume, node));
+    let needed = needed.collect::<Option<Vec<_>>>()?;
+    let is_down =
+        |node: &String| report(state, volume, node).is_none_or(|it| it.disk == DiskState::Diskless);
+    let (command, node) = needed.first().zip(good.first()).filter(|_| good.iter().all(is_down))?;
+    Some(format!("{command} ({node} has the newest data)"))
 }

@@ -197,6 +197,29 @@ pub fn served_in_standby(status: &StatusReply, nodes: &[&str]) -> Option<String>
     })
 }
 
+/// Returns a warning if stopped volumes cannot start while these nodes are in standby, because the
+/// replicas on all other nodes lack writes.
+#[must_use]
+pub fn stuck_in_standby(status: &StatusReply, nodes: &[&str]) -> Option<String> {
+    let (state, picture) = (&status.state, Picture::new(status));
+    let managers = managers(&picture);
+    let rests = |node: &str| nodes.contains(&node) || state.in_standby(node);
+    let is_stuck = |volume: &&Volume| {
+        let good = state.up_to_date(&volume.name);
+        managers.get(volume.name.as_str()).is_some_and(|own| own.active.is_empty())
+            && good.iter().any(|node| nodes.contains(&node.as_str()))
+            && good.iter().all(|node| rests(node))
+            && volume.near().any(|replica| !rests(&replica.node))
+    };
+    let stuck = Vec::from_iter(state.cib.volumes.iter().filter(is_stuck).map(|it| &it.name));
+    (!stuck.is_empty()).then(|| {
+        format!(
+            "no other node has the newest data of these stopped volumes, so they cannot start before `crm node online`: {}",
+            few(&stuck)
+        )
+    })
+}
+
 /// Checks whether a volume in use would have no majority with one more near replica, as long as
 /// that one cannot connect.
 #[must_use]

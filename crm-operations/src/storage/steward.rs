@@ -5,6 +5,7 @@
 mod tests;
 
 use super::kept;
+use crate::barred::is_in_maintenance;
 use crate::named;
 use crate::status::replicas;
 use crm_core::cib::{BesidePrimary, Replica, Resource, Victim, Volume, parse_duration_ms};
@@ -127,10 +128,6 @@ fn expired(status: &StatusReply, sure_ms: u64) -> impl Iterator<Item = StorageEn
     });
     let old = |disk: &PoolDisk| matches!(disk.purpose, Purpose::Kept(at) if at <= sure_ms);
     snapshots.chain(kept::reclaim(status, kept::select(state, |_, _, disk| old(disk))))
-}
-
-fn is_in_maintenance(state: &State, node: &str) -> bool {
-    state.cib.node(node).is_some_and(|node| node.attributes.flag("maintenance") == Some(true))
 }
 
 /// Returns whether a person has told the cluster to leave the resource of a volume alone.

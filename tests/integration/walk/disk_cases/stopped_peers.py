@@ -5,6 +5,9 @@ from kit.host import until, within
 from .case import case
 from .divergence import write
 from .owner import PAIR, Owner, digest_line, need, need_data
+from .primaries import bar_replication
+
+BAN_WITHOUT_PROBES = "crm configure location ban r0-disks resource-discovery=never -inf: alpha"
 
 
 def need_promotion(o: Owner, node: str, data: str) -> None:
@@ -39,26 +42,76 @@ def start_beside_a_ban(o: Owner) -> None:
 @case("own")
 def start_beside_a_ban_without_probes(o: Owner) -> None:
     """The other node says nothing about the resource."""
-    ban = "crm configure location ban r0-disks resource-discovery=never -inf: alpha"
-    start_without_alpha(o, f"{ban} && crm resource cleanup r0-disks", "crm configure delete ban")
+    start_without_alpha(o, f"{BAN_WITHOUT_PROBES} && crm resource cleanup r0-disks",
+                        "crm configure delete ban")
+
+
+def delete_stopped(o: Owner, first: str = "true") -> str:
+    """Returns the data, which both disks have."""
+    o.filled("r0")
+    o.manage("r0")
+    data = write(o, "r0", "alpha")
+    o.must(f"crm resource stop r0-disks --wait && {first} && crm export >/tmp/saved.yaml")
+    o.must("crm --force --wait configure delete r0-disks r0-disk r0")
+    o.rest()
+    return data
+
+
+def bring_back_without_alpha(o: Owner, data: str, come_back: str) -> None:
+    """The source has to be the disk whose replica can start."""
+    o.must("crm apply /tmp/saved.yaml && crm resource start r0-disks")
+    need_promotion(o, "beta", data)
+    o.must(come_back)
+    o.need_copies("r0", data)
 
 
 @case("own")
 def deleted_volume_returns_beside_a_standby(o: Owner) -> None:
-    """Both disks have all data. The source has to be the one whose replica can start."""
+    """The node was drained after the deletion."""
+    data = delete_stopped(o)
+    o.must("crm node standby alpha --wait")
+    bring_back_without_alpha(o, data, "crm node online alpha")
+
+
+@case("own")
+def deleted_volume_returns_beside_maintenance(o: Owner) -> None:
+    """Nothing is started on such a node either."""
+    data = delete_stopped(o)
+    o.must("crm node maintenance alpha")
+    bring_back_without_alpha(o, data, "crm node ready alpha")
+
+
+@case("own")
+def deleted_volume_returns_with_a_ban(o: Owner) -> None:
+    """The ban comes back in the same change."""
+    data = delete_stopped(o, "crm configure location ban r0-disks -inf: alpha")
+    bring_back_without_alpha(o, data, "crm configure delete ban")
+
+
+@case("own")
+def standby_of_a_stopped_source(o: Owner) -> None:
+    """The other replica has not been filled yet, so the owner has to hear that."""
+    data = delete_stopped(o)
+    o.must("crm apply /tmp/saved.yaml")
+    o.rest()
+    said = o.must("crm node standby alpha --wait")
+    need("cannot start before `crm node online`: r0" in said, f"no warning: {said}")
+    o.must("crm node online alpha && crm resource start r0-disks")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def primary_without_probes_stays(o: Owner) -> None:
+    """The planner does not know of it, and the other replica cannot ask it."""
     o.filled("r0")
     o.manage("r0")
-    data = write(o, "r0", "alpha")
-    o.must("crm resource stop r0-disks --wait")
-    saved = o.export()
-    o.must("crm --force --wait configure delete r0-disks r0-disk r0")
-    o.rest()
-    o.must("crm node standby alpha --wait")
-    o.must("crm apply -", text=saved)
-    o.must("crm resource start r0-disks")
-    need_promotion(o, "beta", data)
-    o.must("crm node online alpha")
-    o.need_copies("r0", data)
+    write(o, "r0", "alpha")
+    o.must("crm node maintenance alpha")
+    bar_replication(o, "beta", "alpha", True)
+    o.cluster.signal("beta", "KILL", [o.cluster.daemons("beta")["worker"]])
+    o.must(f"{BAN_WITHOUT_PROBES} && crm resource cleanup r0-disks")
+    need(not within(15, lambda: o.has_device("r0", "beta")), "a second replica is promoted")
+    write(o, "r0", "alpha")
 
 
 @case("own")
@@ -71,7 +124,7 @@ def start_beside_a_standby_with_newer_data(o: Owner) -> None:
     o.must("crm node standby alpha --force --wait && crm node online beta")
     need(not within(15, lambda: o.has_device("r0", "beta")), "old data is promoted")
     said = o.do("crm status --check; crm cluster health").text
-    need("crm node online alpha (it has the newest" in said, f"no remedy is named: {said}")
+    need("crm node online alpha (alpha has the newest" in said, f"no remedy is named: {said}")
     o.must("crm node online alpha")
     o.need_copies("r0", newer)
 

@@ -1,0 +1,45 @@
+//! The nodes on which a person keeps the resource of a volume from starting.
+
+use crate::named;
+use crm_core::cib::{Cib, Constraint, Location, Resource};
+use crm_core::store::State;
+use std::collections::BTreeMap;
+
+/// Returns the outermost resource that runs a volume.
+pub(crate) fn runner<'a>(cib: &'a Cib, volume: &str) -> Option<&'a str> {
+    cib.top_of(named::manager(cib, volume)?).map(Resource::id)
+}
+
+/// Returns the locations that keep a resource off a node in any role.
+pub(crate) fn bans<'a>(cib: &'a Cib, id: &'a str) -> impl Iterator<Item = &'a Location> {
+    cib.constraints.iter().filter_map(move |constraint| match constraint {
+        Constraint::Location(one) => one.bans(id).then_some(one),
+        Constraint::Colocation(_) | Constraint::Order(_) => None,
+    })
+}
+
+/// Returns the nodes that a person has banned the resource of a volume from, with the reason.
+pub(crate) fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
+    let all = runner(cib, volume).into_iter().flat_map(|id| bans(cib, id));
+    all.filter(|ban| !ban.follows_replicas())
+        .map(|ban| (ban.node.clone(), format!("the location {} keeps the volume off it", ban.id)))
+        .collect()
+}
+
+pub(crate) fn is_in_maintenance(state: &State, node: &str) -> bool {
+    state.cib.node(node).is_some_and(|node| node.attributes.flag("maintenance") == Some(true))
+}
+
+/// Returns what a person has to run before a resource of `cib` can start a replica on a node.
+#[must_use]
+pub fn needed_to_start(state: &State, cib: &Cib, volume: &str, node: &str) -> Option<String> {
+    if state.in_standby(node) {
+        return Some(format!("crm node online {node}"));
+    }
+    if is_in_maintenance(state, node) {
+        return Some(format!("crm node ready {node}"));
+    }
+    let mut all = runner(cib, volume).into_iter().flat_map(|id| bans(cib, id));
+    let ban = all.find(|ban| ban.node == node && !ban.follows_replicas())?;
+    Some(format!("crm configure delete {}", ban.id))
+}
