@@ -608,7 +608,9 @@ impl Volumes {
         }
         if let Some(node) = record.in_sync.iter().find(|n| is_unprobed_primary(cluster, &volume, n))
         {
-            return Err(format!("{volume} is primary on {node}, where its resource is not probed"));
+            return Err(format!(
+                "{volume} is primary on {node}, which does not probe it: remove `resource-discovery` there"
+            ));
         }
         let progress = self.checkpoints.progress(me, &volume);
         if progress == Progress::Behind {
@@ -753,11 +755,9 @@ fn lost_device(volume: &str) -> String {
 fn is_unprobed_primary(cluster: &Cluster, volume: &str, node: &str) -> bool {
     let (me, state) = (&cluster.me, cluster.me.state());
     let role = |id: &String| state.status.nodes.get(node)?.resources.get(id)?.role;
-    let managers = me.managers(volume);
     node != me.name()
         && cluster.online(node)
-        && !managers.is_empty()
-        && managers.iter().all(|id| role(id).is_none())
+        && me.managers(volume).iter().any(|id| role(id).is_none())
         && crm_core::report::replicas::report(state, volume, node).is_some_and(|own| own.primary)
 }
 

@@ -8,6 +8,8 @@
 use super::replicas::Replicas;
 use crate::cluster::Cluster;
 use crm_core::cib::Role;
+use crm_core::report::DiskState;
+use crm_core::report::replicas::report;
 use std::collections::BTreeMap;
 
 /// How long a replica waits for a stopped peer, in milliseconds. Replicas that start together need
@@ -47,16 +49,15 @@ impl StoppedPeers {
     }
 }
 
-/// Checks whether a node is online, and does not say that the resource of a volume runs there. With
-/// `resource-discovery=never`, it says nothing.
+/// Checks whether a node is online, and says that the resource of a volume is stopped there. With
+/// `resource-discovery=never`, only the report on its replica says so.
 pub(super) fn is_stopped(cluster: &Cluster, volume: &str, node: &str) -> bool {
-    let (managers, status) =
-        (cluster.me.managers(volume), cluster.me.state().status.nodes.get(node));
+    let (managers, state) = (cluster.me.managers(volume), cluster.me.state());
+    let is_down = || report(state, volume, node).is_none_or(|own| own.disk == DiskState::Diskless);
     let rests = |id: &String| {
-        let history = status.and_then(|status| status.resources.get(id));
-        history.is_none_or(|one| {
-            one.role.is_none_or(|role| role == Role::Stopped) && one.pending.is_none()
-        })
+        let history = state.status.nodes.get(node).and_then(|status| status.resources.get(id));
+        history.is_none_or(|one| one.pending.is_none())
+            && history.and_then(|one| one.role).map_or_else(is_down, |role| role == Role::Stopped)
     };
     cluster.online(node) && !managers.is_empty() && managers.iter().all(rests)
 }

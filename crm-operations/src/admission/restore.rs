@@ -66,7 +66,7 @@ pub fn check(
         Refusal::new(code, format!("the deleted volume {name} cannot be restored: {why}"))
             .about(name)
     };
-    let Some(Retired { volume: old, complete, .. }) = earlier(state, new) else {
+    let Some(Retired { volume: old, complete, was_split, .. }) = earlier(state, new) else {
         return Err(no(Code::DataLoss, "it is not known which disk has its data".to_owned()));
     };
     is_closed(state, name)?;
@@ -126,8 +126,9 @@ pub fn check(
         }
     }
     let whole = |node: &&String| complete.contains(*node) && !new.far.contains(*node);
-    // Their data is equal. The others wait until the source starts.
-    let waits = |node: &&String| needed_to_start(state, cib, name, node).is_some();
+    // The others wait until the source starts. After a split brain their data may differ, so the
+    // order in the definition decides alone.
+    let waits = |node: &&String| !was_split && needed_to_start(state, cib, name, node).is_some();
     let best = untouched.iter().filter(whole).min_by_key(waits);
     let Some(source) = best.cloned() else {
         let why = "no disk with all of its data is unchanged".to_owned();
