@@ -59,7 +59,7 @@ def delete_stopped(o: Owner, first: str = "true") -> str:
 
 def bring_back_without_alpha(o: Owner, data: str, come_back: str) -> None:
     """The source has to be the disk whose replica can start."""
-    o.must("crm apply /tmp/saved.yaml && crm resource start r0-disks")
+    o.must("crm apply /tmp/saved.yaml")
     need_promotion(o, "beta", data)
     o.must(come_back)
     o.need_copies("r0", data)
@@ -92,7 +92,7 @@ def deleted_volume_returns_with_a_ban(o: Owner) -> None:
 def standby_of_a_stopped_source(o: Owner) -> None:
     """The other replica has not been filled yet, so the owner has to hear that."""
     data = delete_stopped(o)
-    o.must("crm apply /tmp/saved.yaml")
+    o.must("crm undo")
     o.rest()
     said = o.must("crm node standby alpha --wait")
     need("cannot start before `crm node online`: r0" in said, f"no warning: {said}")
