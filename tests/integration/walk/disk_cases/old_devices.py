@@ -111,6 +111,10 @@ def old_device_is_closed_late(o: Owner) -> None:
     need("old device of this name open" in o.must("crm status"), "the failure names no cause")
     o.must("kill $(cat /tmp/opener)", "beta")
     need_service(o)
+    o.must("crm node online alpha")
+    need(within(30, lambda: not o.do("crm safe alpha").code), "beta stays barred")
+    o.must("crm node standby alpha --wait")
+    need_service(o)
 
 
 @case("own")
