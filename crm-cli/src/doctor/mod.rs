@@ -14,9 +14,10 @@ use crate::status::picture::Picture;
 use crm_core::cib::pool_of;
 use crm_core::cib::show_size;
 use crm_core::fencing::watchdog_timeout_ms;
+use crm_core::report::findings::is_blockd_silent;
 use crm_host::paths::UDEV_RULES;
 use crm_operations::problem::{self, Code, Problem, Subject};
-use crm_operations::status::node_report::{Finding, Kind, Place, findings};
+use crm_operations::status::node_report::{Finding, Place};
 use crm_proto::local::StatusReply;
 use jiff::tz::TimeZone;
 use machine::{DAEMONS, Machine, RIVALS, look};
@@ -108,9 +109,7 @@ fn facts(shell: &mut Shell<'_>) -> Facts {
     };
     let machine = look(shell.hooks.run_program, settings.as_ref(), status.as_deref());
     // A call to a crm-blockd that hangs would take long.
-    let answers = |status: &&StatusReply| {
-        findings(&status.state, &status.me).iter().all(|finding| finding.kind != Kind::BlockdSilent)
-    };
+    let answers = |status: &&StatusReply| !is_blockd_silent(&status.state, &status.me);
     let volumes = status.as_deref().filter(answers).and_then(|_| shell.daemon.volumes().ok());
     let unprotected = volumes.into_iter().flatten().find_map(|volume| volume.unprotected);
     let surroundings = status.as_ref().map(|status| services::look(shell, &status.state.cib));

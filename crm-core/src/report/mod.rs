@@ -3,6 +3,7 @@
 
 mod change;
 mod cluster;
+pub mod findings;
 pub mod replicas;
 
 pub use crate::volume_status::{

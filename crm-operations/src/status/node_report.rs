@@ -3,87 +3,31 @@
 //! The report is a transient attribute. Each change of it is an entry in the log and causes a new
 //! plan. So it contains no measured values, and changes only when a finding begins or ends.
 
+pub use crm_core::report::findings::{ATTRIBUTE, Finding, Kind, findings};
+
 use crm_core::store::State;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Name of the attribute. Its value is a list of [`Finding`]s in JSON.
-pub const ATTRIBUTE: &str = "#findings";
-
-/// What a node can find. The comments say what the finding's name is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Kind {
-    /// The directory of the daemons' data is nearly full.
-    DataFilling,
-    /// That directory is full.
-    DataFull,
-    /// The file system that the cluster has mounted at a directory is nearly full.
-    MountFilling,
-    /// That file system is full.
-    MountFull,
-    /// The kernel has found damage in that file system.
-    MountDamaged,
-    /// No interface has an address at which the others call this node.
-    AddressMissing,
-    /// The program of an alert does not exist.
-    AlertMissing,
-    /// crm-blockd does not answer. There is no name.
-    BlockdSilent,
-    /// A volume holds back the requests of its users.
-    VolumeSuspended,
-    /// The users of a volume get errors, because writes to its only good disk fail.
-    VolumeFailing,
-    /// This node cannot have the device of a volume. That of the data before a rollback, or of a
-    /// deleted namesake, may still be open.
-    VolumeNotLoaded,
-    /// The heartbeats of another node arrive, but its crmd answers no call.
-    PeerSilent,
-    /// A finding of a later version.
-    #[serde(other)]
-    Unknown,
-}
-
-impl Kind {
-    /// Returns how long a finding must last to be reported, in milliseconds. Restarts and
-    /// failovers cause some for a moment.
-    const fn delay_ms(self) -> u64 {
-        match self {
-            Self::AddressMissing => 1_000,
-            Self::BlockdSilent | Self::VolumeSuspended | Self::VolumeNotLoaded => 4_000,
-            Self::PeerSilent => 8_000,
-            Self::DataFilling
-            | Self::DataFull
-            | Self::MountFilling
-            | Self::MountFull
-            | Self::MountDamaged
-            | Self::VolumeFailing
-            | Self::AlertMissing
-            | Self::Unknown => 0,
-        }
+/// Returns how long a finding must last to be reported, in milliseconds. Restarts and failovers
+/// cause some for a moment.
+const fn delay_ms(kind: Kind) -> u64 {
+    match kind {
+        Kind::AddressMissing => 1_000,
+        Kind::BlockdSilent | Kind::VolumeSuspended | Kind::VolumeNotLoaded => 4_000,
+        Kind::PeerSilent => 8_000,
+        Kind::DataFilling
+        | Kind::DataFull
+        | Kind::MountFilling
+        | Kind::MountFull
+        | Kind::MountDamaged
+        | Kind::VolumeFailing
+        | Kind::AlertMissing
+        | Kind::Unknown => 0,
     }
-}
-
-/// Something that is wrong on a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Finding {
-    /// What it is.
-    pub kind: Kind,
-    /// What it is about.
-    pub name: String,
-    /// When it was first seen, in milliseconds since the epoch.
-    pub since_ms: u64,
 }
 
 fn attribute<'a>(state: &'a State, node: &str, name: &str) -> Option<&'a str> {
     state.status.nodes.get(node)?.attrs.get(name).map(String::as_str)
-}
-
-/// Returns what a node has reported. An older version reports nothing.
-#[must_use]
-pub fn findings(state: &State, node: &str) -> Vec<Finding> {
-    let report = attribute(state, node, ATTRIBUTE);
-    report.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
 /// Returns whether a node has reported that it can neither use nor serve a volume.
@@ -188,7 +132,7 @@ impl Tracker {
         self.seen.retain(|(of, name), _| *of != kind || names.contains(name));
         for name in names {
             let (since, lasts) = self.seen.entry((kind, name.clone())).or_insert((now_ms, false));
-            *lasts |= now_ms.abs_diff(*since) >= kind.delay_ms();
+            *lasts |= now_ms.abs_diff(*since) >= delay_ms(kind);
         }
     }
 

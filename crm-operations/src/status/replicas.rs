@@ -1,7 +1,7 @@
 //! Reads from the status how the replicas of a volume are.
 
-use super::node_report::{Kind, findings};
 use crm_core::cib::Volume;
+use crm_core::report::findings::is_blockd_silent;
 use crm_core::report::{DiskState, ReplicaReport, StatusReply};
 use crm_core::store::State;
 
@@ -63,7 +63,7 @@ fn far_condition(status: &StatusReply, volume: &Volume, node: &str) -> Condition
 #[must_use]
 pub fn condition(status: &StatusReply, volume: &str, node: &str) -> Condition {
     let online = status.nodes.get(node).is_some_and(|line| line.online);
-    let silent = || findings(&status.state, node).iter().any(|f| f.kind == Kind::BlockdSilent);
+    let silent = || is_blockd_silent(&status.state, node);
     if let Some(volume) = status.state.cib.volume(volume).filter(|v| v.far.contains(node)) {
         let answers = online && !silent();
         return if answers { far_condition(status, volume, node) } else { Condition::Unknown };
