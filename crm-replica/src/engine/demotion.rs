@@ -50,6 +50,9 @@ impl<D: Clone> Engine<D> {
     /// Continues a demotion when no request is in progress. Requests that were answered with a
     /// failure and wait for lost peers do not count.
     pub(super) fn advance_demotion(&mut self) {
+        if self.is_resending() {
+            return;
+        }
         let whole = self.suspended().is_none();
         let Some(demoting) = self.change.demoting.as_mut().filter(|d| !d.begun) else { return };
         if whole && !demoting.flushed {
@@ -117,6 +120,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn demoted(&mut self) {
         let Some(demoting) = self.change.demoting.take() else { return };
         self.tell_cold(&demoting.cold);
+        self.stop_resending(); // not earlier: such a peer may still differ in those extents
         self.role = Role::Secondary;
         self.forget_primary();
         self.reply(demoting.id, Ok(()));

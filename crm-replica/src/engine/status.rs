@@ -54,7 +54,8 @@ impl<D: Clone> Engine<D> {
         let flags = u64::from(primary)
             | u64::from(self.suspended().is_some()) << 1
             | u64::from(self.quorum == Quorum::Failed) << 2
-            | (disk as u64) << 3;
+            | u64::from(self.majority()) << 3
+            | (disk as u64) << 4;
         let Progress { checkpoint, confirmed, .. } = self.head.progress;
         let own = [current.0, self.head.epoch, flags, checkpoint, confirmed, self.unreadable()];
         let mut changed = self.reported.to_caller.replace(own) != Some(own);

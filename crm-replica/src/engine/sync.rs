@@ -29,6 +29,9 @@ impl<D: Clone> Engine<D> {
         loop {
             let p = &self.peers[usize::from(peer)];
             let Sync::Source { mut sweep, done: false, mut wanted } = p.sync else { return };
+            if p.resends && self.change.demoting.is_some() {
+                return; // they are sent as writes, which a peer takes only from a primary
+            }
             let (window, read) = self.stride(p.far.is_some());
             if !sweep.has_room(window) || self.unreadable.is_full() {
                 return;
@@ -299,6 +302,24 @@ impl<D: Clone> Engine<D> {
         } else if p.bits.count() != 0 {
             p.sync = Sync::Starting;
             self.send(peer, Msg::SyncStart);
+        }
+    }
+
+    /// Returns whether a write that is sent again is on its way to a peer.
+    pub(super) fn is_resending(&self) -> bool {
+        let is_busy = |sync| matches!(sync, Sync::Source { sweep, .. } if !sweep.is_idle());
+        self.peers.iter().any(|p| p.resends && is_busy(p.sync))
+    }
+
+    /// Leaves the writes that are still to be sent again to the next primary, which learns of their
+    /// marks. The peer has every acknowledged write. A resync would keep it from being promoted.
+    pub(super) fn stop_resending(&mut self) {
+        for p in &mut self.peers {
+            if p.resends && matches!(p.sync, Sync::Source { .. }) {
+                p.sync = Sync::None;
+                p.resends = false;
+                p.current = false;
+            }
         }
     }
 

@@ -626,6 +626,33 @@ fn a_peer_stays_up_to_date_when_the_process_of_the_primary_dies() {
 }
 
 #[test]
+fn a_demotion_while_writes_are_sent_again_leaves_every_replica_up_to_date() {
+    for (count, next) in [(2, 0), (2, 1), (3, 0), (3, 2)] {
+        let mut stage = Stage::new(count);
+        stage.promote(0, &[]).unwrap();
+        stage.write(0, 0, 640);
+        stage.begin_write(0, 600, 1);
+        stage.replace(0);
+        stage.limit(0, 128);
+        (1..count).for_each(|peer| stage.join(0, peer));
+        stage.pass(1000);
+        assert_eq!(stage.engine(0).view().peers[0].link, Link::SyncSource);
+        assert_ne!(stage.value(0, 600), stage.value(1, 600));
+        stage.demote(0);
+        stage.pass(1000);
+        for replica in 0..count {
+            let view = stage.engine(replica).view();
+            assert_eq!(view.disk, Disk::UpToDate);
+            assert!(view.peers.iter().all(|peer| peer.link == Link::Connected));
+        }
+        stage.limit(0, 1 << 20);
+        stage.promote(next, &[]).unwrap();
+        stage.pass(4000);
+        stage.assert_in_sync();
+    }
+}
+
+#[test]
 fn a_resync_keeps_to_its_limit_and_ends() {
     let mut stage = Stage::new(2);
     stage.promote(0, &[]).unwrap();
