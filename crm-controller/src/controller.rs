@@ -201,7 +201,7 @@ impl Controller {
 
     /// Begins an operation, unless it is a promotion that has to wait for its record.
     fn begin(&mut self, order: Order) -> Result<(), String> {
-        let cleared = self.volumes.check_promotion(&self.cluster, order)?;
+        let cleared = self.volumes.prepare(&self.cluster, order)?;
         self.start(cleared)
     }
 

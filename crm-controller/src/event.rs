@@ -54,6 +54,8 @@ pub struct VolumeSeen {
     /// The replica is complete, but not known to be the newest (`Consistent`): not all peers could
     /// be asked since it booted.
     pub undecided: bool,
+    /// The replica is `Inconsistent` or `Outdated`, and so cannot be promoted.
+    pub needs_resync: bool,
     /// Primary here, with its device.
     pub primary: bool,
     /// Peers that the data plane is not connected to.

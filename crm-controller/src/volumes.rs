@@ -16,7 +16,7 @@
 //!    ([`crate::Event::MayDrop`]). [`Effect::DropPeers`] follows only when a record without that
 //!    peer is in force. In the other order, a crash between the two would leave a replica in the
 //!    record that lacks a write.
-//! 2. **Only a replica in the record is promoted** ([`Volumes::check_promotion`]). The promotion
+//! 2. **Only a replica in the record is promoted** ([`Volumes::prepare`]). The promotion
 //!    waits until the missing peers are out of the record. A former primary among them may still
 //!    run. But its writes wait for the peer that is now promoted, and by rule 3 it cannot leave
 //!    that peer behind.
@@ -574,10 +574,10 @@ impl Volumes {
         leases::mark_unserved(state);
     }
 
-    /// Returns an order if it may run now, which any may that takes no volume. `Ok(None)`: a
-    /// promotion is held until the record no longer contains the missing peers, and the replica has
-    /// reported the recorded checkpoint.
-    pub(crate) fn check_promotion(
+    /// Adds what the agent of a volume has to know to an order, and returns it if it may run now.
+    /// `Ok(None)`: a promotion is held until the record no longer contains the missing peers, and
+    /// the replica has reported the recorded checkpoint.
+    pub(crate) fn prepare(
         &mut self,
         cluster: &Cluster,
         mut order: Order,
@@ -606,12 +606,7 @@ impl Volumes {
         if me.is_catching_up() {
             return Err("this node has not read the newest entries of the log yet".to_owned());
         }
-        if let Some(node) = record.in_sync.iter().find(|n| is_unprobed_primary(cluster, &volume, n))
-        {
-            return Err(format!(
-                "{volume} is primary on {node}, which does not probe it: remove `resource-discovery` there"
-            ));
-        }
+        keep_unprobed_primary(cluster, &volume, &record.in_sync)?;
         let progress = self.checkpoints.progress(me, &volume);
         if progress == Progress::Behind {
             return Err(went_back(&volume));
@@ -677,6 +672,7 @@ impl Volumes {
         if !self.is_in_sync(me, volume) {
             return Err(format!("other nodes have continued with volume {volume} meanwhile"));
         }
+        keep_unprobed_primary(cluster, volume, &self.records.get(me, volume).in_sync)?;
         let progress = self.checkpoints.progress(me, volume);
         if progress == Progress::Behind {
             return Err(went_back(volume));
@@ -691,7 +687,12 @@ impl Volumes {
             name_lost_peers(&mut held.order.spec, &held.without);
             held.until_ms = None;
         }
-        let in_sync = &self.records.get(me, volume).in_sync - &held.without;
+        let recorded = self.records.get(me, volume).in_sync;
+        if self.replicas.needs_resync(volume) && !recorded.is_disjoint(&held.without) {
+            // The order rests on an old score. A peer that left the record may have the only copy.
+            return Err(format!("the replica of {volume} here needs a resync first"));
+        }
+        let in_sync = &recorded - &held.without;
         if progress == Progress::Reached && self.records.write(cluster, volume, in_sync, out) {
             return Ok(Some(held.order));
         }
@@ -753,12 +754,26 @@ fn lost_device(volume: &str) -> String {
 /// Checks whether another node that is online has a primary of which the planner cannot know. A
 /// cleanup leads to that where `resource-discovery` is `never`.
 fn is_unprobed_primary(cluster: &Cluster, volume: &str, node: &str) -> bool {
-    let (me, state) = (&cluster.me, cluster.me.state());
+    let state = cluster.me.state();
     let role = |id: &String| state.status.nodes.get(node)?.resources.get(id)?.role;
-    node != me.name()
+    node != cluster.me.name()
         && cluster.online(node)
-        && me.managers(volume).iter().any(|id| role(id).is_none())
+        && cluster.me.managers(volume).iter().any(|id| role(id).is_none())
         && crm_core::report::replicas::report(state, volume, node).is_some_and(|own| own.primary)
+        && !crm_core::report::findings::is_blockd_silent(state, node)
+}
+
+/// Refuses a promotion that would depose such a primary.
+fn keep_unprobed_primary(
+    cluster: &Cluster,
+    volume: &str,
+    in_sync: &BTreeSet<String>,
+) -> Result<(), String> {
+    in_sync.iter().find(|node| is_unprobed_primary(cluster, volume, node)).map_or(Ok(()), |node| {
+        Err(format!(
+            "{volume} is primary on {node}, which does not probe it: remove `resource-discovery` there"
+        ))
+    })
 }
 
 /// Checks whether a node says that it cannot open the disk of its replica, which so cannot connect.

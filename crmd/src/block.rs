@@ -638,6 +638,7 @@ impl KnownVolumes {
             up: status.up,
             score: status.score,
             undecided: status.disk == DiskState::Consistent,
+            needs_resync: matches!(status.disk, DiskState::Inconsistent | DiskState::Outdated),
             primary: status.primary,
             away,
             without_data,

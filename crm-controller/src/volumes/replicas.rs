@@ -91,6 +91,10 @@ impl Replicas {
         seen.is_some_and(|seen| !seen.away.contains(node) && !seen.without_data.contains(node))
     }
 
+    pub(super) fn needs_resync(&self, volume: &str) -> bool {
+        self.reports.get(volume).is_some_and(|seen| seen.needs_resync)
+    }
+
     /// Checks whether the data plane is disconnected from this peer, because its replica was
     /// stopped or its link is cut. Such a peer has to be removed from the record before a
     /// promotion.

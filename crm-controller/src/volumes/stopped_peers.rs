@@ -52,7 +52,8 @@ impl StoppedPeers {
 /// Checks whether a node is online, and says that the resource of a volume is stopped there. With
 /// `resource-discovery=never`, only the report on its replica says so.
 pub(super) fn is_stopped(cluster: &Cluster, volume: &str, node: &str) -> bool {
-    let (managers, state) = (cluster.me.managers(volume), cluster.me.state());
+    let managers = cluster.me.managers(volume);
+    let state = cluster.me.state();
     let is_down = || report(state, volume, node).is_none_or(|own| own.disk == DiskState::Diskless);
     let rests = |id: &String| {
         let history = state.status.nodes.get(node).and_then(|status| status.resources.get(id));

@@ -44,3 +44,11 @@ fn a_primary_that_stays_is_not_awaited_for_ever() {
     assert_eq!(alpha.happens(Event::State(Arc::new(state))).1, []);
     assert_eq!(lost_peers(&alpha), [""], "the data plane refuses it");
 }
+
+#[test]
+fn a_replica_in_the_middle_of_a_resync_does_not_leave_its_source_behind() {
+    let (_, mut alpha) = ordered_early();
+    let Event::Volume(report) = seen(&["delta"], false) else { unreachable!() };
+    assert_eq!(alpha.happens(Event::Volume(VolumeSeen { needs_resync: true, ..report })).1, []);
+    assert!(alpha.begun.is_empty());
+}
