@@ -18,10 +18,15 @@ pub(crate) fn bans<'a>(cib: &'a Cib, id: &'a str) -> impl Iterator<Item = &'a Lo
     })
 }
 
-/// Returns the nodes that a person has banned the resource of a volume from, with the reason.
-pub(crate) fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
+/// Returns the bans that a person has put on the resource of a volume.
+fn own_bans<'a>(cib: &'a Cib, volume: &str) -> impl Iterator<Item = &'a Location> + use<'a> {
     let all = runner(cib, volume).into_iter().flat_map(|id| bans(cib, id));
     all.filter(|ban| !ban.follows_replicas())
+}
+
+/// Returns the nodes that a person has banned the resource of a volume from, with the reason.
+pub(crate) fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
+    own_bans(cib, volume)
         .map(|ban| (ban.node.clone(), format!("the location {} keeps the volume off it", ban.id)))
         .collect()
 }
@@ -39,7 +44,6 @@ pub fn needed_to_start(state: &State, cib: &Cib, volume: &str, node: &str) -> Op
     if is_in_maintenance(state, node) {
         return Some(format!("crm node ready {node}"));
     }
-    let mut all = runner(cib, volume).into_iter().flat_map(|id| bans(cib, id));
-    let ban = all.find(|ban| ban.node == node && !ban.follows_replicas())?;
+    let ban = own_bans(cib, volume).find(|ban| ban.node == node)?;
     Some(format!("crm configure delete {}", ban.id))
 }

@@ -360,7 +360,12 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
     }
     out.push('\n');
     if let Some(record) = record {
-        let names = Vec::from_iter(status.state.up_to_date(&volume.name));
+        let mut names = Vec::from_iter(status.state.up_to_date(&volume.name));
+        // The record also names the target of the resync after a crash.
+        names.retain(|node| {
+            let report = replica_reports::of(status, &volume.name, node);
+            report.is_none_or(|own| own.disk != DiskState::Inconsistent)
+        });
         out.push_str(&format!("  in sync: [ {} ]  epoch {}\n", names.join(" "), record.epoch));
     }
     let head = ["NODE", "ROLE", "DISK", "CONNECTION", "OUT-OF-SYNC", "RESYNCED"];

@@ -201,7 +201,8 @@ pub fn served_in_standby(status: &StatusReply, nodes: &[&str]) -> Option<String>
 /// replicas on all other nodes lack writes.
 #[must_use]
 pub fn stuck_in_standby(status: &StatusReply, nodes: &[&str]) -> Option<String> {
-    let (state, picture) = (&status.state, Picture::new(status));
+    let state = &status.state;
+    let picture = Picture::new(status);
     let managers = managers(&picture);
     let rests = |node: &str| nodes.contains(&node) || state.in_standby(node);
     let is_stuck = |volume: &&Volume| {

@@ -1,9 +1,9 @@
 //! Says which replicas of a volume could serve it together.
 
-use crate::status::node_report::{Kind, findings};
 use crate::status::replicas;
 use crm_core::cib::Volume;
-use crm_core::report::{ReplicaReport, StatusReply};
+use crm_core::report::findings::is_blockd_silent;
+use crm_core::report::{DiskState, ReplicaReport, StatusReply};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,15 +23,18 @@ pub(super) struct Replicas<'s> {
     status: &'s StatusReply,
     count: usize,
     reports: BTreeMap<&'s str, ReplicaReport>,
-    /// Those that have every write by the record.
+    /// Those that have every write by the record, and are not in the middle of a resync.
     good: BTreeSet<String>,
 }
 
 impl<'s> Replicas<'s> {
     pub(super) fn of(status: &'s StatusReply, volume: &'s Volume) -> Self {
         let report = |node: &'s str| Some((node, replicas::of(status, &volume.name, node)?));
-        let reports = volume.near().filter_map(|replica| report(&replica.node)).collect();
-        let good = status.state.up_to_date(&volume.name);
+        let reports =
+            BTreeMap::from_iter(volume.near().filter_map(|replica| report(&replica.node)));
+        let mut good = status.state.up_to_date(&volume.name);
+        // The resync after a crash does not take its target out of the record.
+        good.retain(|node| reports.get(&**node).is_none_or(|r| r.disk != DiskState::Inconsistent));
         Self { status, count: volume.near().count(), reports, good }
     }
 
@@ -63,8 +66,7 @@ impl<'s> Replicas<'s> {
         } else if is_split || self.says(node, ReplicaReport::lacks_disk) {
             Some(Gap::Behind)
         } else {
-            let found = findings(&self.status.state, node);
-            found.iter().any(|it| it.kind == Kind::BlockdSilent).then_some(Gap::Unconnected)
+            is_blockd_silent(&self.status.state, node).then_some(Gap::Unconnected)
         }
     }
 

@@ -4,6 +4,7 @@ from kit.host import until, within
 
 from .case import case
 from .divergence import write
+from .lost_devices import end_blockd
 from .owner import PAIR, Owner, digest_line, need, need_data
 from .primaries import bar_replication
 
@@ -115,6 +116,18 @@ def primary_without_probes_stays(o: Owner) -> None:
 
 
 @case("own")
+def primary_without_probes_loses_its_blockd(o: Owner) -> None:
+    """Its last report says that it is primary."""
+    o.filled("r0")
+    o.manage("r0")
+    data = write(o, "r0", "alpha")
+    o.must(f"crm node maintenance alpha && {BAN_WITHOUT_PROBES} && crm resource cleanup r0-disks")
+    end_blockd(o, "alpha")
+    o.must("crm node ready alpha")
+    need_promotion(o, "beta", data)
+
+
+@case("own")
 def start_beside_a_standby_with_newer_data(o: Owner) -> None:
     """The replica that starts has missed writes, so it has to wait."""
     o.filled("r0")
@@ -129,18 +142,70 @@ def start_beside_a_standby_with_newer_data(o: Owner) -> None:
     o.need_copies("r0", newer)
 
 
-@case("own")
-def standby_during_the_resync_after_a_power_cut(o: Owner) -> None:
-    """The other replica has every write, but cannot be promoted before that resync has ended."""
+def cut_power_before_a_resync(o: Owner, rate: str, last: str = "true") -> str:
+    """Returns the data. Beta has every write, but cannot be promoted before the resync ends."""
+    # Not later: a node that boots begins with a configuration that may lack the last change.
+    o.must(f"crm configure property resync-rate={rate}")
     o.filled("r0")
     o.manage("r0")
-    o.must("crm configure property resync-rate=2MiB")
     data = write(o, "r0", "alpha")
+    o.must(last)
     for node in PAIR:
         o.machines.off(node)
     for node in PAIR:
         o.cluster.boot(node)
     until("the promotion", lambda: o.has_device("r0", "alpha"))
     need("Inconsistent" in o.must("crm volume status r0"), "the resync is over too early")
+    return data
+
+
+@case("own")
+def standby_during_the_resync_after_a_power_cut(o: Owner) -> None:
+    """The stop waits for a resync that ends in time."""
+    data = cut_power_before_a_resync(o, "2MiB")
     o.must("crm node standby alpha --force")
+    need_promotion(o, "beta", data)
+
+
+@case("own")
+def standby_during_a_long_resync_after_a_power_cut(o: Owner) -> None:
+    """The standby is refused, although the record names both replicas."""
+    data = cut_power_before_a_resync(o, "64KiB")
+    o.rest()
+    said = o.do("crm node standby alpha")
+    need(said.code and "beta is still copying" in said.text, f"no refusal: {said.text}")
+    o.must("(sleep 3; crm configure property resync-rate=100MiB) & crm node standby alpha --wait")
+    need_promotion(o, "beta", data)
+
+
+@case("own")
+def standby_while_writes_are_sent_again(o: Owner) -> None:
+    """The worker of the primary has crashed. The other replica stays up to date, and takes over."""
+    o.filled("r0")
+    o.manage("r0")
+    o.must("crm configure property resync-rate=512KiB")
+    data = write(o, "r0", "alpha")
+    o.cluster.signal("alpha", "KILL", [o.cluster.daemons("alpha")["worker"]])
+    until("the writes are sent again", lambda: "SyncSource" in o.do("crm volume status r0").text)
+    o.must("crm node standby alpha")
+    need_promotion(o, "beta", data)
+    o.must("crm configure property resync-rate=100MiB && crm node online alpha")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def removal_of_a_replica_restores_the_majority(o: Owner) -> None:
+    """Of three replicas, one is in standby and the primary dies. No monitor renews the score."""
+    o.filled("r0", nodes=(*PAIR, "gamma"))
+    o.must("crm configure", text="""
+        primitive r0-disk ocf:crm:volume params volume=r0
+        ms r0-disks r0-disk meta master-max=1 clone-max=3
+        location r0-home r0-disks role=Master 100: alpha
+        commit
+        """)
+    data = write(o, "r0", "alpha")
+    o.must("crm node standby gamma --wait")
+    o.home = "beta"
+    o.lose("alpha")
+    o.must("crm volume remove-replica r0 gamma", "beta")
     need_promotion(o, "beta", data)
