@@ -428,7 +428,7 @@ pub enum Step {
     Configure,
     /// A node grows the file system.
     Grow,
-    /// A volume is taken out of the configuration again.
+    /// A volume is taken out of the configuration again, or a move gives up.
     Remove,
     /// The nodes release the disks.
     Release,
@@ -535,6 +535,7 @@ impl Job {
             (None, Step::Format) => "making the file system",
             (None, Step::Configure) => "adding the resources",
             (None, Step::Grow) => "growing the file system",
+            (None, Step::Remove) if matches!(self.task, Task::MoveReplica(_)) => "giving up",
             (None, Step::Remove) => "removing the volume",
             (None, Step::Copy) => "copying the data",
             (None, Step::Fill) => "waiting for the rest of the stream",

@@ -185,7 +185,8 @@ pub(crate) fn follow(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(),
     let deleted = |name: &&str| base.volume(name).is_some() && cib.volume(name).is_none();
     if base.volumes.iter().any(|volume| deleted(&&*volume.name)) {
         let jobs = shell.daemon.status()?.state.jobs;
-        for job in jobs.open().filter(|job| job.task.claims().iter().any(deleted)) {
+        let deletions = jobs.open().filter(|job| matches!(job.task, Task::Delete(_)));
+        for job in deletions.filter(|job| job.task.claims().iter().any(deleted)) {
             shell.ui.say(&format!(
                 "job {} deletes the volumes when their resources have stopped",
                 job.id

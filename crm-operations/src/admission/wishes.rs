@@ -76,6 +76,15 @@ pub(super) fn check(
     if cib.volumes == state.cib.volumes {
         return Ok(());
     }
+    // A move makes a replica far for a while. It would be far for good if the volume came back.
+    for job in state.jobs.open() {
+        if let Task::MoveReplica(Relocation { volume, from, to }) = &job.task
+            && let Some(old) = state.cib.volume(volume).filter(|_| cib.volume(volume).is_none())
+            && (old.far.contains(&from.node) || old.far.contains(&to.node))
+        {
+            unclaimed(state, &[volume])?;
+        }
+    }
     let sets_options = only_sets_options(&state.cib, cib);
     for new in &cib.volumes {
         own_disks(state, new)?;

@@ -199,6 +199,7 @@ pub fn worked(job: &Job, result: Result<(), String>, now_ms: u64) -> Advance {
 pub fn refused(job: &Job, refusal: Refusal, now_ms: u64) -> Advance {
     match (&job.task, job.progress.step) {
         (Task::Create { .. }, Step::Configure)
+        | (Task::MoveReplica(_), Step::Copy | Step::Move)
         | (Task::Receive { .. }, Step::Attach | Step::Configure) => {
             Advance::to(job, Step::Remove, now_ms)
         }

@@ -1,10 +1,11 @@
 //! `crm volume move`, and the rebuild of a lost replica: adds a replica, waits until it has all
 //! data, and only then removes the old one.
 //!
-//! An old replica that does not answer would count against the majority. So it is far meanwhile: it
-//! keeps its data, and can still be the last copy. Only one whose disk has failed leaves at once.
+//! If the old or the new replica does not answer, it would count against the majority. So it is far
+//! until it is connected again: it keeps its data, and can still be the last copy. Only an old one
+//! whose disk has failed leaves at once.
 
-use super::definition::{acceptance, with_volume};
+use super::definition::{FOLLOW_MS, acceptance, with_volume};
 use super::following::{companions, followed, has_spare_instance, trim};
 use super::{moves, unmanaged};
 use crate::admission::unknown::only_if_blank;
@@ -17,10 +18,15 @@ use crate::storage::placing::{self, Request};
 use crm_core::cib::{REPLICAS_MAX, Replica, Volume};
 use crm_core::operation::{End, Relocation, Step, Task};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::{DiskState, StatusReply};
+use crm_core::report::findings::is_blockd_silent;
+use crm_core::report::{DiskState, ReplicaReport, StatusReply};
+use std::collections::BTreeSet;
 
-/// How long the new node may be away before a move is undone, in milliseconds.
+/// How long the new replica may be away or lack its disk before a move is undone, in milliseconds.
 const AWAY_MS: u64 = 60_000;
+/// How long a replica that becomes near may take to connect again, in milliseconds. A primary
+/// without a majority fails after twice that time.
+const RECONNECT_MS: u64 = 1500;
 /// How long the services may take to leave the old node, in milliseconds.
 const LEAVE_MS: u64 = 600_000;
 
@@ -37,15 +43,23 @@ fn good(status: &StatusReply, volume: &str, node: &str) -> bool {
     condition(status, volume, node) == Condition::UpToDate
 }
 
-fn is_primary(status: &StatusReply, volume: &str, node: &str) -> bool {
+fn is_alive(status: &StatusReply, node: &str) -> bool {
     status.nodes.get(node).is_some_and(|line| line.alive)
+}
+
+fn is_primary(status: &StatusReply, volume: &str, node: &str) -> bool {
+    is_alive(status, node)
         && replicas::of(status, volume, node).is_some_and(|report| report.primary)
+}
+
+fn is_listed_client(volume: &Volume, node: &str) -> bool {
+    volume.options.clients().any(|client| client == node || client == "all")
 }
 
 /// Checks whether a node would lose a device that it uses together with its replica.
 fn is_user(status: &StatusReply, volume: &Volume, node: &str) -> bool {
-    status.nodes.get(node).is_some_and(|line| line.alive)
-        && volume.options.clients().all(|client| client != node && client != "all")
+    is_alive(status, node)
+        && !is_listed_client(volume, node)
         && status.state.needs_device(&volume.name, node)
 }
 
@@ -64,28 +78,100 @@ fn changes_server(status: &StatusReply, volume: &str, node: &str) -> bool {
 /// Returns whether a replica has nothing that could be saved.
 fn has_failed(status: &StatusReply, volume: &str, Replica { node, disk }: &Replica) -> bool {
     let state = &status.state;
-    let alive = status.nodes.get(node).is_some_and(|line| line.alive);
     state.storage.disk(node, disk).is_some_and(|disk| !disk.exists())
         || state.replicas.get(volume).is_some_and(|known| known.empty.contains(node))
-        || alive && replicas::of(status, volume, node).is_some_and(|r| r.problem.is_some())
+        || is_alive(status, node)
+            && replicas::of(status, volume, node).is_some_and(|r| r.problem.is_some())
 }
 
-/// Returns whether the old replica has to be far, because it does not answer. Otherwise it would
-/// count against the majority, and without a primary the others would copy nothing.
+/// Returns whether the replica of a node has a disk, and its node has said so lately.
+fn runs(status: &StatusReply, volume: &str, node: &str) -> bool {
+    is_alive(status, node)
+        && !is_blockd_silent(&status.state, node)
+        && replicas::of(status, volume, node).is_some_and(|r| r.disk != DiskState::Diskless)
+}
+
+/// Returns whether the primary has no majority, and is not connected to this replica. Without a
+/// primary, that has to hold for all that could become one.
+fn is_missed(status: &StatusReply, volume: &Volume, node: &String) -> bool {
+    let name = &volume.name;
+    let near = Vec::from_iter(volume.near().map(|replica| &replica.node));
+    let others = near.iter().filter(|other| **other != node && runs(status, name, other));
+    let fit = others.filter(|other| good(status, name, other));
+    let reports = Vec::from_iter(fit.filter_map(|other| replicas::of(status, name, other)));
+    let misses = |own: &ReplicaReport| {
+        let missed = near.iter().filter(|other| own.unconnected.contains(other)).count();
+        own.unconnected.contains(node) && missed * 2 >= near.len()
+    };
+    reports.iter().find(|own| own.primary).map_or_else(|| reports.iter().all(misses), misses)
+}
+
+/// Returns whether a replica has to be far, because it does not answer. Otherwise it would count
+/// against the majority, and without a primary the others would copy nothing.
 fn holds_up(status: &StatusReply, volume: &Volume, node: &String) -> bool {
+    !runs(status, &volume.name, node) && may_be_far(status, volume, node)
+}
+
+/// Returns whether nothing uses a near replica, and another one goes on with the volume.
+fn may_be_far(status: &StatusReply, volume: &Volume, node: &String) -> bool {
     let state = &status.state;
     let name = &volume.name;
-    let alive = |node: &String| status.nodes.get(node).is_some_and(|line| line.alive);
-    let runs = |node: &String| {
-        alive(node)
-            && replicas::of(status, name, node).is_some_and(|r| r.disk != DiskState::Diskless)
-    };
     // All replicas of a resource that is to stop go down, one after the other.
     let carrier = named::manager(&state.cib, name).map(|id| named::carrier(&state.cib, id));
     let rests = carrier.is_some_and(|id| is_stopped(role(&state.cib, id)));
-    !(runs(node) || rests || volume.far.contains(node) || state.needs_device(name, node))
-        && state.up_to_date(name).iter().any(|other| other != node && runs(other))
+    // The record also names the target of a resync after a crash, which needs its source.
+    let goes_on = |other: &str| {
+        runs(status, name, other)
+            && good(status, name, other)
+            && (!state.in_standby(other) || volume.options.auto_promote())
+    };
+    // The report of a dead node stays until it is fenced, and a primary cannot become far.
+    let is_used = state.needs_device(name, node)
+        || replicas::of(status, name, node).is_some_and(|report| report.primary);
+    !(rests || volume.far.contains(node) || is_used)
+        && state.up_to_date(name).iter().any(|other| other != node && goes_on(other))
         && state.has_ids()
+}
+
+/// Returns the step that makes the old or the new replica far while it does not answer, and near
+/// when it is back. A copy may take days. Were the old one far for all that time, writes would not
+/// wait for it, and it could not take over.
+fn change_distance(at: At<'_>, volume: &Volume, job: &Relocation) -> Option<Advance> {
+    let status = at.seen.status;
+    let new = &job.to.node;
+    let name = &volume.name;
+    // A far node has no device, so a client stays near while it can.
+    let may_start = at.age_ms() <= FOLLOW_MS || is_listed_client(volume, new);
+    let is_spared = may_start && is_alive(status, new) && !status.state.in_standby(new);
+    let is_lacked = at.age_ms() > RECONNECT_MS && is_missed(status, volume, new);
+    let is_away = |node: &String| match node == new {
+        true if is_lacked => may_be_far(status, volume, node),
+        true if is_spared => false,
+        true | false => holds_up(status, volume, node),
+    };
+    // Half a copy saves no data, and the majority should not rest on its connection.
+    let is_back = |node: &String| match condition(status, name, node) {
+        Condition::Follows => true,
+        Condition::CatchesUp => node != new || volume.near().all(|r| runs(status, name, &r.node)),
+        Condition::UpToDate | Condition::Behind | Condition::Unknown | Condition::NotLoaded => {
+            false
+        }
+    };
+    let mut changed = volume.clone();
+    for node in [&job.from.node, new] {
+        if is_back(node) {
+            changed.far.remove(node);
+        } else if is_away(node) {
+            changed.far.insert(node.clone());
+        }
+        if changed.far != volume.far {
+            let how =
+                if changed.far.contains(node) { "is far while it is away" } else { "is back" };
+            let change = at.commit(with_volume(&at.state().cib, changed), &format!("{node} {how}"));
+            return Some(at.to(at.job.progress.step).with([change]));
+        }
+    }
+    None
 }
 
 /// Checks that a replica can leave without a risk to the others.
@@ -213,7 +299,7 @@ fn without(
 ) -> Advance {
     let mut rest = volume.clone();
     rest.replicas.retain(|replica| Some(replica) != gone);
-    rest.far.remove(&job.from.node);
+    rest.far.retain(|node| *node != job.from.node && *node != job.to.node);
     let mut cib = followed(at.state(), &rest);
     let spare = has_spare_instance(&cib, &volume.name);
     if at.job.progress.step == Step::Move
@@ -227,6 +313,34 @@ fn without(
     step.with(commit).with(gone.and_then(|gone| kept::release(at.seen.status, gone)))
 }
 
+/// Returns whether a volume in use has its majority only while the move goes on.
+fn needs_move(status: &StatusReply, volume: &Volume, job: &Relocation) -> bool {
+    let is_majority = |nodes: BTreeSet<&String>| {
+        let running = nodes.iter().filter(|node| runs(status, &volume.name, node));
+        nodes.len() < 3 || running.count() * 2 > nodes.len()
+    };
+    let near = || volume.near().map(|replica| &replica.node);
+    let before = near().chain([&job.from.node]).filter(|node| **node != job.to.node);
+    replicas::user(status, volume).is_some()
+        && is_majority(near().collect())
+        && !is_majority(before.collect())
+}
+
+/// Ends a job as it stands, if the volume would lose its majority with the old replica near again.
+fn keep_majority(at: At<'_>, volume: &Volume, job: &Relocation) -> Option<Advance> {
+    let Relocation { volume: name, from, to } = job;
+    let far = [&from.node, &to.node].into_iter().filter(|node| volume.far.contains(*node));
+    let near = Vec::from_iter(far.map(|node| format!("crm volume near {name} {node}")));
+    (volume.far.contains(&from.node) && needs_move(at.seen.status, volume, job)).then(|| {
+        at.end(End::Failed).saying(format!(
+            "the new replica on {} stays, and what is away stays far, because {name} would have no \
+             majority; when all are back: {}",
+            to.node,
+            near.join("; ")
+        ))
+    })
+}
+
 /// Takes the new replica back, unless it is in use, or has become one of too few good copies.
 fn undo(at: At<'_>, volume: &Volume, job: &Relocation) -> Advance {
     let (name, new) = (&volume.name, &job.to.node);
@@ -236,6 +350,9 @@ fn undo(at: At<'_>, volume: &Volume, job: &Relocation) -> Advance {
             "the new replica on {new} stays, because it is in use; to remove one: \
              crm volume remove-replica {name} NODE"
         ));
+    }
+    if let Some(end) = keep_majority(at, volume, job) {
+        return end;
     }
     let mut counted = volume.near().chain([&job.from]);
     let recorded = at.state().up_to_date(name);
@@ -265,6 +382,21 @@ fn refusal_of(
     Some(no.remedy(format!("if what it holds may go: {add}; then remove the old replica")))
 }
 
+/// Returns why the new replica counts as lost.
+fn loss_of(status: &StatusReply, Relocation { volume, from, to }: &Relocation) -> Option<Refusal> {
+    let node = &to.node;
+    if !is_alive(status, node) {
+        // A node is drained to be switched off for a while. Only a rebuild cannot wait for that.
+        let is_awaited = status.state.in_standby(node)
+            && replicas::is_far(status, volume, node)
+            && good(status, volume, &from.node);
+        let why = format!("{node} is not online");
+        return (!is_awaited).then(|| Refusal::new(Code::Unavailable, why));
+    }
+    let why = replicas::of(status, volume, node).filter(ReplicaReport::lacks_disk)?.problem?;
+    Some(Refusal::new(Code::Disk, format!("{node}: {why}")).about(volume))
+}
+
 pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     let (status, Relocation { volume: name, from, to }) = (at.seen.status, job);
     if at.job.progress.step == Step::Release {
@@ -274,36 +406,37 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
         let why = format!("somebody has removed the new replica of {name}");
         return Next::Go(at.end(End::Failed).because(Refusal::new(Code::Cancelled, why)));
     };
+    if at.job.progress.step == Step::Remove {
+        // A step was refused. Both replicas stay.
+        let both_near = || without(at, volume, None, job, End::Failed);
+        return Next::Go(keep_majority(at, volume, job).unwrap_or_else(both_near));
+    }
     let stays = volume.replicas.contains(from);
     let give_up = |trouble: Refusal| {
         let last = if stays { undo(at, volume, job) } else { at.end(End::Failed) };
         Next::Go(last.because(trouble))
     };
-    let away = status.nodes.get(&to.node).is_none_or(|line| !line.alive) && at.age_ms() > AWAY_MS;
-    let away = away.then(|| Refusal::new(Code::Unavailable, format!("{} is not online", to.node)));
-    let refused = refusal_of(status, volume, to, stays);
-    if let Some(trouble) = at.cancelled().or(refused).or(away) {
+    if let Some(trouble) = at.cancelled().or_else(|| refusal_of(status, volume, to, stays)) {
         return give_up(trouble);
     }
-    if stays && holds_up(status, volume, &from.node) {
-        let mut waiting = volume.clone();
-        waiting.far.insert(from.node.clone());
-        let change = at.commit(with_volume(&at.state().cib, waiting), "the old replica is far");
-        return Next::Go(at.to(at.job.progress.step).with([change]));
+    // This begins the step again, so the time below counts from the loss of the new replica.
+    if stays && let Some(step) = change_distance(at, volume, job) {
+        return Next::Go(step);
+    }
+    if let Some(trouble) = loss_of(status, job).filter(|_| at.age_ms() > AWAY_MS) {
+        return give_up(trouble);
     }
     // A good replica leaves only when all that stay are good.
     let counts = stays && good(status, name, &from.node);
-    let mut needed = volume.near().filter(|r| *r == to || counts && *r != from);
+    let mut needed = volume.near().filter(|r| counts && *r != from).chain([to]);
     if let Some(Replica { node, .. }) = needed.find(|r| !good(status, name, &r.node)) {
-        let lost = status.nodes.get(node).is_none_or(|line| !line.alive);
-        if !(lost && good(status, name, &to.node) && at.age_ms() > AWAY_MS) {
+        if is_alive(status, node) || !good(status, name, &to.node) || at.age_ms() <= AWAY_MS {
             return Next::Wait;
         }
         let why = format!("{node} is not online, so {name} keeps its replica on {}", from.node);
         let remedy = format!("when it is in sync: crm volume remove-replica {name} {}", from.node);
-        return Next::Go(
-            at.end(End::Failed).because(Refusal::new(Code::Unavailable, why).remedy(remedy)),
-        );
+        let trouble = Refusal::new(Code::Unavailable, why).remedy(remedy);
+        return Next::Go(without(at, volume, None, job, End::Failed).because(trouble));
     }
     if stays && changes_server(status, name, &from.node) {
         return Next::Wait;

@@ -128,7 +128,9 @@ impl World {
         for (volume, replica) in own {
             let disk = self.attach(volume, replica)?;
             let refused = disk == DiskState::Diskless;
+            let serving = if volume.far.contains(name) { self.serving(volume) } else { Vec::new() };
             let report = ReplicaReport {
+                sources: serving.iter().map(|(source, _)| source.node.clone()).collect(),
                 size_bytes: Some(storage.usable_size(volume)),
                 path: (!refused).then(|| replica.disk.clone()),
                 problem: refused.then(|| "its disk holds a file system".to_owned()),
