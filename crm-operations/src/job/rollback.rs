@@ -90,8 +90,11 @@ fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<
         Refusal::new(Code::NoPlace, why).about(name).remedy(remedy)
     };
     if !state.is_of_present(snapshot) {
-        let why =
-            format!("{} is of another volume of that name, which was deleted", snapshot.key());
+        let whose = match snapshot.volume_id.is_unknown() {
+            true => "a volume that was deleted before the upgrade, and that may be another one",
+            false => "another volume of that name, which was deleted",
+        };
+        let why = format!("{} is of {whose}", snapshot.key());
         return Err(Refusal { code: Code::DataLoss, ..elsewhere(why) });
     }
     // The new volume would not start until that node has joined.

@@ -99,7 +99,7 @@ pub(super) fn open(
 }
 
 /// Warns of a replica that may be half copied, and names its last whole data. A resync may have
-/// begun without a snapshot.
+/// begun without a snapshot, so the one that is named may be of an earlier resync.
 fn mixture(state: &State, volume: &str, node: &str) -> String {
     let mut all = state.own_snapshots(volume).into_iter();
     let whole = all.rfind(|one| one.cause.is_resync() && one.copies.contains_key(node));
@@ -108,7 +108,8 @@ fn mixture(state: &State, volume: &str, node: &str) -> String {
         |whole| format!("roll back to {}", whole.key()),
     );
     format!(
-        " If its last resync did not end, it has a mixture of old and new blocks: then {remedy}."
+        " If its last resync did not end, it has a mixture of old and new blocks. So check the data. \
+         Only if it is damaged, {remedy}: that loses all later writes."
     )
 }
 
