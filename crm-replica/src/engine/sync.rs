@@ -17,7 +17,13 @@ impl<D: Clone> Engine<D> {
     /// Continues every resync of which this replica is the source.
     pub(super) fn sync_all(&mut self) {
         self.pace.resume_at = None;
-        for p in self.others() {
+        // All share one limit. The shortest comes first, so that a peer that was away for a moment
+        // does not wait for the first copy of a new one.
+        let lacks = |p: &ReplicaId| self.peers[usize::from(*p)].bits.count();
+        let is_target =
+            |p: &ReplicaId| matches!(self.peers[usize::from(*p)].sync, Sync::Source { .. });
+        let Some(first) = self.others().filter(is_target).min_by_key(lacks) else { return };
+        for p in std::iter::once(first).chain(self.others().filter(move |p| *p != first)) {
             if self.peers[usize::from(p)].stage == Stage::Established {
                 self.sync_step(p);
             }

@@ -653,6 +653,28 @@ fn a_demotion_while_writes_are_sent_again_leaves_every_replica_up_to_date() {
 }
 
 #[test]
+fn a_short_resync_does_not_wait_for_a_long_one_under_a_limit() {
+    for (long, short) in [(1, 2), (2, 1)] {
+        let mut stage = Stage::new(3);
+        stage.promote(0, &[]).unwrap();
+        stage.kill(long);
+        stage.allow(0, &[long], 1);
+        stage.write(0, 0, 1024);
+        stage.pass(10_000); // a checkpoint makes them durable on the other peer
+        stage.limit(0, 64);
+        stage.start(long);
+        stage.join(0, long);
+        stage.cut(0, short);
+        stage.allow(0, &[short], 2);
+        stage.write(0, 2000, 2);
+        stage.join(0, short);
+        stage.pass(4000);
+        assert_eq!(stage.engine(long).disk(), Disk::Inconsistent);
+        assert_eq!(stage.engine(short).disk(), Disk::UpToDate);
+    }
+}
+
+#[test]
 fn a_resync_keeps_to_its_limit_and_ends() {
     let mut stage = Stage::new(2);
     stage.promote(0, &[]).unwrap();
