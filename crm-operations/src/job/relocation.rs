@@ -3,7 +3,7 @@
 //!
 //! If the old or the new replica does not answer, it would count against the majority. So it is far
 //! until it is connected again: it keeps its data, and can still be the last copy. Only an old one
-//! whose disk has failed leaves at once.
+//! whose disk has failed before the job leaves at once.
 
 use super::definition::{FOLLOW_MS, acceptance, with_volume};
 use super::following::{companions, followed, has_spare_instance, trim};
@@ -140,14 +140,16 @@ fn change_distance(at: At<'_>, volume: &Volume, job: &Relocation) -> Option<Adva
     let status = at.seen.status;
     let new = &job.to.node;
     let name = &volume.name;
+    let is_in_service = |node: &str| is_alive(status, node) && !status.state.in_standby(node);
     // A far node has no device, so a client stays near while it can.
-    let may_start = at.age_ms() <= FOLLOW_MS || is_listed_client(volume, new);
-    let is_spared = may_start && is_alive(status, new) && !status.state.in_standby(new);
+    let is_spared = |node: &String| {
+        let may_start = node == new && at.age_ms() <= FOLLOW_MS;
+        is_in_service(node) && (may_start || is_listed_client(volume, node))
+    };
     let is_lacked = at.age_ms() > RECONNECT_MS && is_missed(status, volume, new);
-    let is_away = |node: &String| match node == new {
-        true if is_lacked => may_be_far(status, volume, node),
-        true if is_spared => false,
-        true | false => holds_up(status, volume, node),
+    let is_away = |node: &String| match node == new && is_lacked {
+        true => may_be_far(status, volume, node),
+        false => !is_spared(node) && holds_up(status, volume, node),
     };
     // Half a copy saves no data, and the majority should not rest on its connection.
     let is_back = |node: &String| match condition(status, name, node) {
@@ -423,7 +425,10 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     if stays && let Some(step) = change_distance(at, volume, job) {
         return Next::Go(step);
     }
-    if let Some(trouble) = loss_of(status, job).filter(|_| at.age_ms() > AWAY_MS) {
+    // A node that uses the volume stays near without its disk, and a client waits only 30 s.
+    let is_urgent = stays && is_alive(status, &to.node) && is_missed(status, volume, &to.node);
+    let patience_ms = if is_urgent { RECONNECT_MS } else { AWAY_MS };
+    if let Some(trouble) = loss_of(status, job).filter(|_| at.age_ms() > patience_ms) {
         return give_up(trouble);
     }
     // A good replica leaves only when all that stay are good.

@@ -5,7 +5,7 @@ from kit.host import until, within
 from .case import case
 from .divergence import write
 from .lost_devices import end_blockd
-from .owner import PAIR, Owner, need, scribble_line
+from .owner import PAIR, Owner, need, need_data, scribble_line
 from .primaries import bar_replication
 from .stopped_peers import cut_power_before_a_resync, need_promotion
 
@@ -130,3 +130,59 @@ def new_replica_of_a_move_loses_its_blockd(o: Owner) -> None:
     end_blockd(o, "gamma")
     said = o.do(scribble_line("r0"))
     need(not said.code, f"a write fails: {said.text}")
+
+
+@case("own")
+def new_disk_of_a_move_fails_under_its_client(o: Owner) -> None:
+    """That node cannot become far, and the server has no majority without it."""
+    o.create("r0", "--option clients=all")
+    o.must("crm configure", text="""
+        primitive r0-disk ocf:crm:volume params volume=r0
+        ms r0-disks r0-disk meta master-max=1 clone-max=3
+        location r0-home r0-disks role=Master inf: gamma
+        property resync-rate=64KiB
+        commit
+        """)
+    write(o, "r0", "gamma")
+    server = o.status()["state"]["leases"]["r0"]["server"]["node"]
+    other = "beta" if server == "alpha" else "alpha"
+    o.insist(f"crm --detach volume move r0 {server} gamma")
+    until("the copy", lambda: "SyncSource" in o.do("crm volume status r0", server).text)
+    o.must(f"crm node standby {other} --force --wait")
+    o.must("xfs_io -x -c shutdown /data", "gamma")
+    need(within(25, lambda: not st.open_jobs(o.status())), "the move is not undone in time")
+    write(o, "r0", "gamma")
+
+
+@case("own")
+def old_disk_of_a_move_fails_on_a_client(o: Owner) -> None:
+    """The node keeps its device, and the move ends."""
+    o.filled("r0")
+    o.must("crm volume set r0 clients=all && crm configure property resync-rate=64KiB")
+    o.insist("crm --detach volume move r0 beta gamma")
+    o.must("xfs_io -x -c shutdown /data", "beta")
+    data = o.fill("r0")
+    need(not within(8, lambda: far(o)), "the client is made far")
+    need_data(o.read("r0", "beta"), data, "beta")
+    o.must("crm configure property resync-rate=100MiB")
+    need(within(60, lambda: set(o.replicas("r0")) == {"alpha", "gamma"}), "the move does not end")
+
+
+@case("own")
+def two_sources_call_one_target(o: Owner) -> None:
+    """One of them is cut off from the primary, and does not know that it is stale."""
+    o.filled("r0")
+    o.manage("r0")
+    o.must("crm configure property resync-rate=64KiB")
+    o.must("crm volume add-replica r0 gamma:@main --far")
+
+    def is_fed() -> bool:
+        return "SyncSource" in o.do("crm volume status r0 | grep gamma").text
+
+    until("the copy", is_fed)
+    bar_replication(o, "beta", "alpha", True)
+    for _ in range(4):
+        bar_replication(o, "gamma", "alpha", True)
+        until("the loss of the link", lambda: not is_fed())
+        bar_replication(o, "gamma", "alpha", False)
+        need(within(25, is_fed), "the copy stands still, although the link is back")
