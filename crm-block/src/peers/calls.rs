@@ -14,6 +14,7 @@ use crate::volume::Volume;
 use crm_replica::Msg;
 use crm_replica::session::{ChannelId, PathId, Session};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 /// Shortest and longest pause between two attempts, in milliseconds.
@@ -36,7 +37,10 @@ impl Retry {
     fn end(&mut self, now: u64) {
         let lasted = self.running.take().is_some_and(|since| since + PAUSES.1 < now);
         self.pause = if lasted { PAUSES.0 } else { (self.pause * 2).clamp(PAUSES.0, PAUSES.1) };
-        self.not_before = (now + self.pause) / PAUSES.0 * PAUSES.0;
+        // Two sources of one target push each other out. If they always came back in the same
+        // order, the same one would lose each time.
+        let jitter = RandomState::new().hash_one(now) % (self.pause - PAUSES.0 + 1) / 2;
+        self.not_before = (now + self.pause - jitter) / PAUSES.0 * PAUSES.0;
     }
 
     fn is_due(&self, now: u64) -> bool {
