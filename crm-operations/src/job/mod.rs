@@ -20,6 +20,7 @@ mod copies;
 mod create;
 mod definition;
 mod delete;
+mod distance;
 mod drain;
 mod following;
 mod moves;

@@ -1,32 +1,29 @@
 //! `crm volume move`, and the rebuild of a lost replica: adds a replica, waits until it has all
 //! data, and only then removes the old one.
 //!
-//! If the old or the new replica does not answer, it would count against the majority. So it is far
-//! until it is connected again: it keeps its data, and can still be the last copy. Only an old one
-//! whose disk has failed before the job leaves at once.
+//! Only an old replica that is blank or has failed before the job leaves at once.
 
-use super::definition::{FOLLOW_MS, acceptance, with_volume};
+use super::definition::acceptance;
+use super::distance::{
+    RECONNECT_MS, change_distance, good, holds_up, is_alive, is_listed_client, is_missed,
+    keep_majority,
+};
 use super::following::{companions, followed, has_spare_instance, trim};
 use super::{moves, unmanaged};
 use crate::admission::unknown::only_if_blank;
 use crate::barred::{banned, runner};
 use crate::named;
-use crate::record::{Advance, Asker, At, Next, Opening, active_on, is_stopped, role, unclaimed};
-use crate::status::replicas::{self, Condition, condition};
+use crate::record::{Advance, Asker, At, Next, Opening, active_on, unclaimed};
+use crate::status::replicas;
 use crate::storage::kept;
 use crate::storage::placing::{self, Request};
 use crm_core::cib::{REPLICAS_MAX, Replica, Volume};
 use crm_core::operation::{End, Relocation, Step, Task};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::findings::is_blockd_silent;
-use crm_core::report::{DiskState, ReplicaReport, StatusReply};
-use std::collections::BTreeSet;
+use crm_core::report::{ReplicaReport, StatusReply};
 
 /// How long the new replica may be away or lack its disk before a move is undone, in milliseconds.
 const AWAY_MS: u64 = 60_000;
-/// How long a replica that becomes near may take to connect again, in milliseconds. A primary
-/// without a majority fails after twice that time.
-const RECONNECT_MS: u64 = 1500;
 /// How long the services may take to leave the old node, in milliseconds.
 const LEAVE_MS: u64 = 600_000;
 
@@ -39,21 +36,9 @@ pub(super) struct Wish<'a> {
     pub(super) pool: Option<&'a str>,
 }
 
-fn good(status: &StatusReply, volume: &str, node: &str) -> bool {
-    condition(status, volume, node) == Condition::UpToDate
-}
-
-fn is_alive(status: &StatusReply, node: &str) -> bool {
-    status.nodes.get(node).is_some_and(|line| line.alive)
-}
-
 fn is_primary(status: &StatusReply, volume: &str, node: &str) -> bool {
     is_alive(status, node)
         && replicas::of(status, volume, node).is_some_and(|report| report.primary)
-}
-
-fn is_listed_client(volume: &Volume, node: &str) -> bool {
-    volume.options.clients().any(|client| client == node || client == "all")
 }
 
 /// Checks whether a node would lose a device that it uses together with its replica.
@@ -82,98 +67,6 @@ fn has_failed(status: &StatusReply, volume: &str, Replica { node, disk }: &Repli
         || state.replicas.get(volume).is_some_and(|known| known.empty.contains(node))
         || is_alive(status, node)
             && replicas::of(status, volume, node).is_some_and(|r| r.problem.is_some())
-}
-
-/// Returns whether the replica of a node has a disk, and its node has said so lately.
-fn runs(status: &StatusReply, volume: &str, node: &str) -> bool {
-    is_alive(status, node)
-        && !is_blockd_silent(&status.state, node)
-        && replicas::of(status, volume, node).is_some_and(|r| r.disk != DiskState::Diskless)
-}
-
-/// Returns whether the primary has no majority, and is not connected to this replica. Without a
-/// primary, that has to hold for all that could become one.
-fn is_missed(status: &StatusReply, volume: &Volume, node: &String) -> bool {
-    let name = &volume.name;
-    let near = Vec::from_iter(volume.near().map(|replica| &replica.node));
-    let others = near.iter().filter(|other| **other != node && runs(status, name, other));
-    let fit = others.filter(|other| good(status, name, other));
-    let reports = Vec::from_iter(fit.filter_map(|other| replicas::of(status, name, other)));
-    let misses = |own: &ReplicaReport| {
-        let missed = near.iter().filter(|other| own.unconnected.contains(other)).count();
-        own.unconnected.contains(node) && missed * 2 >= near.len()
-    };
-    reports.iter().find(|own| own.primary).map_or_else(|| reports.iter().all(misses), misses)
-}
-
-/// Returns whether a replica has to be far, because it does not answer. Otherwise it would count
-/// against the majority, and without a primary the others would copy nothing.
-fn holds_up(status: &StatusReply, volume: &Volume, node: &String) -> bool {
-    !runs(status, &volume.name, node) && may_be_far(status, volume, node)
-}
-
-/// Returns whether nothing uses a near replica, and another one goes on with the volume.
-fn may_be_far(status: &StatusReply, volume: &Volume, node: &String) -> bool {
-    let state = &status.state;
-    let name = &volume.name;
-    // All replicas of a resource that is to stop go down, one after the other.
-    let carrier = named::manager(&state.cib, name).map(|id| named::carrier(&state.cib, id));
-    let rests = carrier.is_some_and(|id| is_stopped(role(&state.cib, id)));
-    // The record also names the target of a resync after a crash, which needs its source.
-    let goes_on = |other: &str| {
-        runs(status, name, other)
-            && good(status, name, other)
-            && (!state.in_standby(other) || volume.options.auto_promote())
-    };
-    // The report of a dead node stays until it is fenced, and a primary cannot become far.
-    let is_used = state.needs_device(name, node)
-        || replicas::of(status, name, node).is_some_and(|report| report.primary);
-    !(rests || volume.far.contains(node) || is_used)
-        && state.up_to_date(name).iter().any(|other| other != node && goes_on(other))
-        && state.has_ids()
-}
-
-/// Returns the step that makes the old or the new replica far while it does not answer, and near
-/// when it is back. A copy may take days. Were the old one far for all that time, writes would not
-/// wait for it, and it could not take over.
-fn change_distance(at: At<'_>, volume: &Volume, job: &Relocation) -> Option<Advance> {
-    let status = at.seen.status;
-    let new = &job.to.node;
-    let name = &volume.name;
-    let is_in_service = |node: &str| is_alive(status, node) && !status.state.in_standby(node);
-    // A far node has no device, so a client stays near while it can.
-    let is_spared = |node: &String| {
-        let may_start = node == new && at.age_ms() <= FOLLOW_MS;
-        is_in_service(node) && (may_start || is_listed_client(volume, node))
-    };
-    let is_lacked = at.age_ms() > RECONNECT_MS && is_missed(status, volume, new);
-    let is_away = |node: &String| match node == new && is_lacked {
-        true => may_be_far(status, volume, node),
-        false => !is_spared(node) && holds_up(status, volume, node),
-    };
-    // Half a copy saves no data, and the majority should not rest on its connection.
-    let is_back = |node: &String| match condition(status, name, node) {
-        Condition::Follows => true,
-        Condition::CatchesUp => node != new || volume.near().all(|r| runs(status, name, &r.node)),
-        Condition::UpToDate | Condition::Behind | Condition::Unknown | Condition::NotLoaded => {
-            false
-        }
-    };
-    let mut changed = volume.clone();
-    for node in [&job.from.node, new] {
-        if is_back(node) {
-            changed.far.remove(node);
-        } else if is_away(node) {
-            changed.far.insert(node.clone());
-        }
-        if changed.far != volume.far {
-            let how =
-                if changed.far.contains(node) { "is far while it is away" } else { "is back" };
-            let change = at.commit(with_volume(&at.state().cib, changed), &format!("{node} {how}"));
-            return Some(at.to(at.job.progress.step).with([change]));
-        }
-    }
-    None
 }
 
 /// Checks that a replica can leave without a risk to the others.
@@ -313,34 +206,6 @@ fn without(
     let commit = (cib != *at.state().cib).then(|| at.commit(cib, "ended"));
     let step = if spare && end != End::Failed { at.to(Step::Release) } else { at.end(end) };
     step.with(commit).with(gone.and_then(|gone| kept::release(at.seen.status, gone)))
-}
-
-/// Returns whether a volume in use has its majority only while the move goes on.
-fn needs_move(status: &StatusReply, volume: &Volume, job: &Relocation) -> bool {
-    let is_majority = |nodes: BTreeSet<&String>| {
-        let running = nodes.iter().filter(|node| runs(status, &volume.name, node));
-        nodes.len() < 3 || running.count() * 2 > nodes.len()
-    };
-    let near = || volume.near().map(|replica| &replica.node);
-    let before = near().chain([&job.from.node]).filter(|node| **node != job.to.node);
-    replicas::user(status, volume).is_some()
-        && is_majority(near().collect())
-        && !is_majority(before.collect())
-}
-
-/// Ends a job as it stands, if the volume would lose its majority with the old replica near again.
-fn keep_majority(at: At<'_>, volume: &Volume, job: &Relocation) -> Option<Advance> {
-    let Relocation { volume: name, from, to } = job;
-    let far = [&from.node, &to.node].into_iter().filter(|node| volume.far.contains(*node));
-    let near = Vec::from_iter(far.map(|node| format!("crm volume near {name} {node}")));
-    (volume.far.contains(&from.node) && needs_move(at.seen.status, volume, job)).then(|| {
-        at.end(End::Failed).saying(format!(
-            "the new replica on {} stays, and what is away stays far, because {name} would have no \
-             majority; when all are back: {}",
-            to.node,
-            near.join("; ")
-        ))
-    })
 }
 
 /// Takes the new replica back, unless it is in use, or has become one of too few good copies.
