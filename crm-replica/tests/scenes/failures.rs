@@ -660,7 +660,9 @@ fn a_short_resync_does_not_wait_for_a_long_one_under_a_limit() {
         stage.kill(long);
         stage.allow(0, &[long], 1);
         stage.write(0, 0, 1024);
-        stage.pass(10_000); // a checkpoint makes them durable on the other peer
+        // After a demotion, the other peer need not compare these blocks again.
+        stage.demote(0);
+        stage.promote(0, &[long]).unwrap();
         stage.limit(0, 64);
         stage.start(long);
         stage.join(0, long);
