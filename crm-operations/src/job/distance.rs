@@ -7,11 +7,10 @@ use super::definition::{FOLLOW_MS, with_volume};
 use crate::named;
 use crate::record::{Advance, At, is_stopped, role};
 use crate::status::replicas::{self, Condition, condition};
-use crm_core::cib::Volume;
+use crm_core::cib::{Replica, Volume};
 use crm_core::operation::{End, Relocation};
 use crm_core::report::findings::is_blockd_silent;
 use crm_core::report::{DiskState, ReplicaReport, StatusReply};
-use std::collections::BTreeSet;
 
 /// How long a replica that becomes near may take to connect again, in milliseconds. A primary
 /// without a majority fails after twice that time.
@@ -36,6 +35,11 @@ fn runs(status: &StatusReply, volume: &str, node: &str) -> bool {
         && replicas::of(status, volume, node).is_some_and(|r| r.disk != DiskState::Diskless)
 }
 
+/// Only three or more replicas need a majority.
+const fn is_majority(present: usize, all: usize) -> bool {
+    all < 3 || present * 2 > all
+}
+
 /// Returns whether the primary has no majority, and is not connected to this replica. Without a
 /// primary, that has to hold for all that could become one.
 pub(super) fn is_missed(status: &StatusReply, volume: &Volume, node: &String) -> bool {
@@ -46,7 +50,7 @@ pub(super) fn is_missed(status: &StatusReply, volume: &Volume, node: &String) ->
     let reports = Vec::from_iter(fit.filter_map(|other| replicas::of(status, name, other)));
     let misses = |own: &ReplicaReport| {
         let missed = near.iter().filter(|other| own.unconnected.contains(other)).count();
-        own.unconnected.contains(node) && missed * 2 >= near.len()
+        own.unconnected.contains(node) && !is_majority(near.len() - missed, near.len())
     };
     reports.iter().find(|own| own.primary).map_or_else(|| reports.iter().all(misses), misses)
 }
@@ -89,7 +93,8 @@ pub(super) fn change_distance(at: At<'_>, volume: &Volume, job: &Relocation) -> 
     // A far node has no device, so a client stays near while it can.
     let is_spared = |node: &String| {
         let may_start = node == new && at.age_ms() <= FOLLOW_MS;
-        is_in_service(node) && (may_start || is_listed_client(volume, node))
+        let is_client = is_listed_client(volume, node) && !is_missed(status, volume, node);
+        is_in_service(node) && (may_start || is_client)
     };
     let is_lacked = at.age_ms() > RECONNECT_MS && is_missed(status, volume, new);
     let is_away = |node: &String| match node == new && is_lacked {
@@ -121,29 +126,29 @@ pub(super) fn change_distance(at: At<'_>, volume: &Volume, job: &Relocation) -> 
     None
 }
 
-/// Returns whether a volume in use has its majority only while the move goes on.
-fn needs_move(status: &StatusReply, volume: &Volume, job: &Relocation) -> bool {
-    let is_majority = |nodes: BTreeSet<&String>| {
-        let running = nodes.iter().filter(|node| runs(status, &volume.name, node));
-        nodes.len() < 3 || running.count() * 2 > nodes.len()
+/// Ends a job as it stands, if a volume in use would lose its majority when the replicas of the job
+/// are near again. `gone` is the one that would leave.
+pub(super) fn keep_majority(
+    at: At<'_>,
+    volume: &Volume,
+    job: &Relocation,
+    gone: Option<&Replica>,
+) -> Option<Advance> {
+    let status = at.seen.status;
+    let name = &volume.name;
+    let can_serve = |all: Vec<&Replica>| {
+        is_majority(all.iter().filter(|r| runs(status, name, &r.node)).count(), all.len())
     };
-    let near = || volume.near().map(|replica| &replica.node);
-    let before = near().chain([&job.from.node]).filter(|node| **node != job.to.node);
-    replicas::user(status, volume).is_some()
-        && is_majority(near().collect())
-        && !is_majority(before.collect())
-}
-
-/// Ends a job as it stands, if the volume would lose its majority with the old replica near again.
-pub(super) fn keep_majority(at: At<'_>, volume: &Volume, job: &Relocation) -> Option<Advance> {
-    let Relocation { volume: name, from, to } = job;
-    let far = [&from.node, &to.node].into_iter().filter(|node| volume.far.contains(*node));
-    let near = Vec::from_iter(far.map(|node| format!("crm volume near {name} {node}")));
-    (volume.far.contains(&from.node) && needs_move(at.seen.status, volume, job)).then(|| {
+    let own = [&job.from, &job.to].into_iter();
+    let far = Vec::from_iter(own.filter(|replica| volume.far.contains(&replica.node)));
+    let after = volume.near().chain(far.iter().copied()).filter(|replica| Some(*replica) != gone);
+    let is_lost = can_serve(volume.near().collect()) && !can_serve(after.collect());
+    (is_lost && !far.is_empty() && replicas::user(status, volume).is_some()).then(|| {
+        let near = Vec::from_iter(far.iter().map(|r| format!("crm volume near {name} {}", r.node)));
         at.end(End::Failed).saying(format!(
             "the new replica on {} stays, and what is away stays far, because {name} would have no \
              majority; when all are back: {}",
-            to.node,
+            job.to.node,
             near.join("; ")
         ))
     })

@@ -192,6 +192,9 @@ fn without(
     job: &Relocation,
     end: End,
 ) -> Advance {
+    if let Some(kept) = keep_majority(at, volume, job, gone).filter(|_| end != End::Finished) {
+        return kept;
+    }
     let mut rest = volume.clone();
     rest.replicas.retain(|replica| Some(replica) != gone);
     rest.far.retain(|node| *node != job.from.node && *node != job.to.node);
@@ -212,14 +215,11 @@ fn without(
 fn undo(at: At<'_>, volume: &Volume, job: &Relocation) -> Advance {
     let (name, new) = (&volume.name, &job.to.node);
     let is_good = |node: &String| good(at.seen.status, name, node);
-    if is_primary(at.seen.status, name, new) {
+    if is_primary(at.seen.status, name, new) || is_user(at.seen.status, volume, new) {
         return without(at, volume, None, job, End::Failed).saying(format!(
             "the new replica on {new} stays, because it is in use; to remove one: \
              crm volume remove-replica {name} NODE"
         ));
-    }
-    if let Some(end) = keep_majority(at, volume, job) {
-        return end;
     }
     let mut counted = volume.near().chain([&job.from]);
     let recorded = at.state().up_to_date(name);
@@ -275,8 +275,7 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     };
     if at.job.progress.step == Step::Remove {
         // A step was refused. Both replicas stay.
-        let both_near = || without(at, volume, None, job, End::Failed);
-        return Next::Go(keep_majority(at, volume, job).unwrap_or_else(both_near));
+        return Next::Go(without(at, volume, None, job, End::Failed));
     }
     let stays = volume.replicas.contains(from);
     let give_up = |trouble: Refusal| {

@@ -1,5 +1,6 @@
 """A replica of a move is away for a moment, while the copy still has a long way to go."""
 from kit import status as st
+from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
@@ -176,13 +177,32 @@ def two_sources_call_one_target(o: Owner) -> None:
     o.must("crm configure property resync-rate=64KiB")
     o.must("crm volume add-replica r0 gamma:@main --far")
 
-    def is_fed() -> bool:
-        return "SyncSource" in o.do("crm volume status r0 | grep gamma").text
+    def is_fed(node: str = "alpha") -> bool:
+        return "SyncSource" in o.do("crm volume status r0 | grep gamma", node).text
 
     until("the copy", is_fed)
     bar_replication(o, "beta", "alpha", True)
     for _ in range(4):
         bar_replication(o, "gamma", "alpha", True)
-        until("the loss of the link", lambda: not is_fed())
+        until("the copy from beta", lambda: not is_fed("alpha") and is_fed("beta"))
         bar_replication(o, "gamma", "alpha", False)
         need(within(25, is_fed), "the copy stands still, although the link is back")
+
+
+@case("own")
+def cancel_keeps_the_majority(o: Owner) -> None:
+    """The old node is off, and the new replica is in use. Its disk fails."""
+    o.filled("r0")
+    o.must("crm volume set r0 auto-promote=true && crm configure property resync-rate=64KiB")
+    o.lose("beta")
+    o.insist("crm --detach volume move r0 beta gamma")
+    job = st.last_job(o.status())
+    until("the device", lambda: o.has_device("r0", "gamma"))
+    loop = f"while dd if=/dev/zero bs=4k count=1; do sleep 0.2; done >{device('r0')}"
+    o.machines.spawn("gamma", loop)
+    until("the use", lambda: "gamma writes" in o.do("crm volume status r0").text)
+    o.must("xfs_io -x -c shutdown /data", "gamma")
+    until("the failure", lambda: "PROBLEM on gamma" in o.do("crm volume status r0").text)
+    o.do(f"crm job cancel {job}")
+    need(not st.open_jobs(o.status()), "the job goes on")
+    need(far(o) == ["beta"], "the replica that is off counts against the majority")
