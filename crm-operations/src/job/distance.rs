@@ -90,14 +90,13 @@ pub(super) fn change_distance(at: At<'_>, volume: &Volume, job: &Relocation) -> 
     let new = &job.to.node;
     let name = &volume.name;
     let is_in_service = |node: &str| is_alive(status, node) && !status.state.in_standby(node);
+    let is_lacked = |node: &String| at.age_ms() > RECONNECT_MS && is_missed(status, volume, node);
     // A far node has no device, so a client stays near while it can.
     let is_spared = |node: &String| {
         let may_start = node == new && at.age_ms() <= FOLLOW_MS;
-        let is_client = is_listed_client(volume, node) && !is_missed(status, volume, node);
-        is_in_service(node) && (may_start || is_client)
+        is_in_service(node) && (may_start || is_listed_client(volume, node) && !is_lacked(node))
     };
-    let is_lacked = at.age_ms() > RECONNECT_MS && is_missed(status, volume, new);
-    let is_away = |node: &String| match node == new && is_lacked {
+    let is_away = |node: &String| match node == new && is_lacked(node) {
         true => may_be_far(status, volume, node),
         false => !is_spared(node) && holds_up(status, volume, node),
     };
@@ -110,7 +109,8 @@ pub(super) fn change_distance(at: At<'_>, volume: &Volume, job: &Relocation) -> 
         }
     };
     let mut changed = volume.clone();
-    for node in [&job.from.node, new] {
+    // The new one comes first, because that alone may restore the majority.
+    for node in [new, &job.from.node] {
         if is_back(node) {
             changed.far.remove(node);
         } else if is_away(node) {

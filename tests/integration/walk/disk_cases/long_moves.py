@@ -198,8 +198,7 @@ def cancel_keeps_the_majority(o: Owner) -> None:
     o.insist("crm --detach volume move r0 beta gamma")
     job = st.last_job(o.status())
     until("the device", lambda: o.has_device("r0", "gamma"))
-    loop = f"while dd if=/dev/zero bs=4k count=1; do sleep 0.2; done >{device('r0')}"
-    o.machines.spawn("gamma", loop)
+    o.machines.spawn("gamma", f"exec 3<{device('r0')}; while :; do {scribble_line('r0', 1)}; done")
     until("the use", lambda: "gamma writes" in o.do("crm volume status r0").text)
     o.must("xfs_io -x -c shutdown /data", "gamma")
     until("the failure", lambda: "PROBLEM on gamma" in o.do("crm volume status r0").text)
