@@ -293,7 +293,9 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     let is_urgent = stays && is_alive(status, &to.node) && is_missed(status, volume, &to.node);
     let patience_ms = if is_urgent { RECONNECT_MS } else { AWAY_MS };
     if let Some(trouble) = loss_of(status, job).filter(|_| at.age_ms() > patience_ms) {
-        return give_up(trouble);
+        // The replica can neither leave nor become far before that use has ended.
+        let is_held = stays && is_user(status, volume, &to.node);
+        return if is_held { Next::Wait } else { give_up(trouble) };
     }
     // A good replica leaves only when all that stay are good.
     let counts = stays && good(status, name, &from.node);

@@ -189,6 +189,31 @@ def two_sources_call_one_target(o: Owner) -> None:
         need(within(25, is_fed), "the copy stands still, although the link is back")
 
 
+def use_on_gamma(o: Owner) -> None:
+    """The use ends with the first write that fails."""
+    until("the device", lambda: o.has_device("r0", "gamma"))
+    o.machines.spawn("gamma", f"exec 3<{device('r0')}; while {scribble_line('r0', 1)}; do :; done")
+    until("the use", lambda: "gamma writes" in o.do("crm volume status r0").text)
+
+
+def fail_disk_of_gamma(o: Owner) -> None:
+    o.must("xfs_io -x -c shutdown /data", "gamma")
+    until("the failure", lambda: "PROBLEM on gamma" in o.do("crm volume status r0").text)
+
+
+@case("own")
+def new_disk_of_a_move_fails_under_a_user(o: Owner) -> None:
+    """That node is no client, and the third one is off. After that use the volume is served."""
+    o.filled("r0")
+    o.must("crm volume set r0 auto-promote=true && crm configure property resync-rate=64KiB")
+    o.insist("crm --detach volume move r0 alpha gamma")
+    use_on_gamma(o)
+    o.lose("beta")
+    fail_disk_of_gamma(o)
+    need(within(70, lambda: far(o) or "gamma" not in o.replicas("r0")), "the majority stays lost")
+    o.insist(scribble_line("r0", 1))
+
+
 @case("own")
 def cancel_keeps_the_majority(o: Owner) -> None:
     """The old node is off, and the new replica is in use. Its disk fails."""
@@ -197,11 +222,8 @@ def cancel_keeps_the_majority(o: Owner) -> None:
     o.lose("beta")
     o.insist("crm --detach volume move r0 beta gamma")
     job = st.last_job(o.status())
-    until("the device", lambda: o.has_device("r0", "gamma"))
-    o.machines.spawn("gamma", f"exec 3<{device('r0')}; while :; do {scribble_line('r0', 1)}; done")
-    until("the use", lambda: "gamma writes" in o.do("crm volume status r0").text)
-    o.must("xfs_io -x -c shutdown /data", "gamma")
-    until("the failure", lambda: "PROBLEM on gamma" in o.do("crm volume status r0").text)
+    use_on_gamma(o)
+    fail_disk_of_gamma(o)
     o.do(f"crm job cancel {job}")
     need(not st.open_jobs(o.status()), "the job goes on")
     need(far(o) == ["beta"], "the replica that is off counts against the majority")
