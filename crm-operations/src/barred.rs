@@ -1,7 +1,7 @@
-//! The nodes on which a person keeps the resource of a volume from starting.
+//! The nodes on which a person keeps the resource of a volume, or its services, from starting.
 
 use crate::named;
-use crm_core::cib::{Cib, Constraint, Location, Resource};
+use crm_core::cib::{Cib, Constraint, Location, LocationTarget, Resource, Role, Score};
 use crm_core::store::State;
 use std::collections::BTreeMap;
 
@@ -46,4 +46,31 @@ pub fn needed_to_start(state: &State, cib: &Cib, volume: &str, node: &str) -> Op
     }
     let ban = own_bans(cib, volume).find(|ban| ban.node == node)?;
     Some(format!("crm configure delete {}", ban.id))
+}
+
+/// Returns the command that lifts a ban of a volume's services from a node. A replica there starts,
+/// but they have to wait until it has filled another one. A client needs no replica of its own.
+#[must_use]
+pub fn needed_to_serve(cib: &Cib, volume: &str, node: &str) -> Option<String> {
+    let disk = runner(cib, volume)?;
+    cib.volume(volume).filter(|it| it.options.clients().next().is_none())?;
+    let follows = |id: &str| {
+        cib.constraints.iter().any(|constraint| {
+            matches!(constraint, Constraint::Colocation(one)
+                if one.score == Score::INF && one.with == disk && one.rsc == id)
+        })
+    };
+    let bars = |one: &Location| match &one.target {
+        LocationTarget::Resource(id) if id == disk => one.role == Some(Role::Promoted),
+        LocationTarget::Resource(id) => one.role.is_none() && follows(id),
+        _ => false,
+    };
+    cib.constraints.iter().find_map(|constraint| match constraint {
+        Constraint::Location(one)
+            if one.node == node && one.score == Score::NEG_INF && bars(one) =>
+        {
+            Some(format!("crm configure delete {}", one.id))
+        }
+        Constraint::Location(_) | Constraint::Colocation(_) | Constraint::Order(_) => None,
+    })
 }

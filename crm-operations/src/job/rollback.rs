@@ -6,10 +6,10 @@
 
 use super::definition::{acceptance, with_volume};
 use super::unmanaged;
-use crate::barred::runner;
+use crate::barred::{needed_to_serve, needed_to_start, runner};
 use crate::drafts::receiving;
 use crate::named;
-use crate::record::{Asker, At, Next, Opening, active_on, hold};
+use crate::record::{Advance, Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas::{self, Condition, condition};
 use crate::storage::placing::room;
 use crate::storage::snapshots::{Occasion, beside, dated, find, number};
@@ -143,19 +143,48 @@ fn unused(status: &StatusReply, volume: &Volume) -> Result<(), Refusal> {
     })
 }
 
-/// Refuses to stop a service whose volume would have its data only on nodes in standby.
+/// Returns the nodes of a volume's near replicas that can start from a snapshot.
+fn sources(
+    status: &StatusReply,
+    snapshot: &Snapshot,
+    new: &Volume,
+) -> Result<Vec<String>, Refusal> {
+    let nodes = beside(status, snapshot, new)?.into_iter().map(|copy| copy.node);
+    Ok(nodes.filter(|node| new.near().any(|replica| replica.node == *node)).collect())
+}
+
+/// Refuses to stop a service whose volume would have its data only where it may not start.
 fn can_start(status: &StatusReply, snapshot: &Snapshot, new: &Volume) -> Result<(), Refusal> {
     let state = &status.state;
     let name = &new.name;
     let runs = named::manager(&state.cib, name).is_some_and(|id| !active_on(state, id).is_empty());
-    let mut copies = beside(status, snapshot, new)?;
-    copies.retain(|copy| new.near().any(|replica| replica.node == copy.node));
-    let is_stuck = runs && copies.iter().all(|copy| state.in_standby(&copy.node));
-    copies.first().filter(|_| is_stuck).map_or(Ok(()), |Replica { node, .. }| {
-        let why =
-            format!("{name} could not start again: {node} has the snapshot, and is in standby");
-        let remedy = format!("first: crm node online {node}");
-        Err(Refusal::new(Code::Unavailable, why).about(name).remedy(remedy))
+    let nodes = sources(status, snapshot, new)?;
+    let needed = nodes.iter().map(|node| needed_to_start(state, &state.cib, name, node));
+    let needed = needed.collect::<Option<Vec<_>>>().filter(|_| runs).unwrap_or_default();
+    nodes.first().zip(needed.first()).map_or(Ok(()), |(node, command)| {
+        let how = if state.in_standby(node) { "is in standby" } else { "may not start it" };
+        let why = format!("{name} could not start again: {node} has the snapshot, and {how}");
+        Err(Refusal::new(Code::Unavailable, why).about(name).remedy(format!("first: {command}")))
+    })
+}
+
+/// Returns a warning if the services may have to wait for a whole copy after a rollback.
+fn late_start(status: &StatusReply, name: &str, key: &str) -> Option<String> {
+    let state = &status.state;
+    let snapshot = state.storage.snapshots.get(key)?;
+    named::manager(&state.cib, name)?;
+    let nodes = sources(status, snapshot, state.cib.volume(name)?).ok()?;
+    let barred = Vec::from_iter(nodes.iter().filter_map(|node| {
+        let to_start = needed_to_start(state, &state.cib, name, node);
+        Some((node, to_start.or_else(|| needed_to_serve(&state.cib, name, node))?))
+    }));
+    // Of the disks that an earlier rollback has left, only the one that is cloned first counts.
+    let matters = barred.len() == nodes.len() || snapshot.cause == Cause::Rollback;
+    barred.first().filter(|_| matters).map(|(node, command)| {
+        format!(
+            "warning: only {node} may have this data at first, and the services may not run there; \
+             if they do not start: {command}"
+        )
     })
 }
 
@@ -283,7 +312,10 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
         // The change of the volume was refused.
         _ if at.job.progress.trouble.is_some() => at.end(End::Undone).with(at.release(held)),
         _ if !at.seen.idle && at.age_ms() <= ATTACH_MS => return Next::Wait,
-        _ if has_data() => at.end(End::Finished).saying(format!("{name} has the data of {key}")),
+        _ if has_data() => {
+            let done = at.end(End::Finished).saying(format!("{name} has the data of {key}"));
+            late_start(status, name, key).into_iter().fold(done, Advance::saying)
+        }
         _ if at.age_ms() <= ATTACH_MS => return Next::Wait,
         _ => {
             let why = format!("no replica of {name} has come up with the data of {key} yet");

@@ -127,8 +127,7 @@ pub(crate) fn room(state: &State, cib: &Cib) -> Result<(), Refusal> {
             let Some((pool, site)) = pool_of(&cib.pools, node, disk) else { continue };
             if state.storage.disk(node, disk).is_some_and(|d| d.purpose == Purpose::Snapshot) {
                 let why = format!("volume `{}`: {disk} on {node} is a snapshot", volume.name);
-                let remedy =
-                    "use `crm snapshot clone`, or write `@POOL` in its place for a blank disk";
+                let remedy = "`crm undo VERSION` brings a deleted volume back with its newest data; or use `crm snapshot clone`; `@POOL` in its place gives a blank disk";
                 return Err(Refusal::new(Code::Invalid, why).remedy(remedy));
             }
             // A rollback must not wait for a dead node, which makes its disk when it returns. A

@@ -209,3 +209,30 @@ def removal_of_a_replica_restores_the_majority(o: Owner) -> None:
     o.lose("alpha")
     o.must("crm volume remove-replica r0 gamma", "beta")
     need_promotion(o, "beta", data)
+
+
+@case("own")
+def deleted_volume_returns_with_a_ban_of_its_service(o: Owner) -> None:
+    """The replica there could start, but the service would wait for a whole copy."""
+    ban = "crm configure location ban r0-disks role=Master -inf: alpha"
+    data = delete_stopped(o, f"{ban} && crm configure property resync-rate=64KiB")
+    o.must("crm apply /tmp/saved.yaml")
+    need_promotion(o, "beta", data)
+
+
+@case("own")
+def rollback_to_a_copy_on_a_banned_node(o: Owner) -> None:
+    """A ban of the replica refuses it. One of the service gives a warning."""
+    o.filled("r0")
+    o.manage("r0")
+    o.must("crm node standby beta --wait")
+    o.snapshot("r0")
+    o.must("crm node online beta --wait")
+    o.need_copies("r0", write(o, "r0", "alpha"))
+    o.must("crm --wait configure location ban r0-disks -inf: alpha")
+    said = o.do("crm snapshot rollback r0@s --yes")
+    need(said.code and "crm configure delete ban" in said.text, f"no refusal: {said.text}")
+    o.must("crm configure delete ban")
+    o.must("crm --wait configure location ban r0-disks role=Master -inf: alpha")
+    said = o.do("crm snapshot rollback r0@s --yes")
+    need(not said.code and "crm configure delete ban" in said.text, f"no warning: {said.text}")
