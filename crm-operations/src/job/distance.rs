@@ -8,7 +8,7 @@ use crate::named;
 use crate::record::{Advance, At, is_stopped, role};
 use crate::status::replicas::{self, Condition, condition};
 use crm_core::cib::{Replica, Volume};
-use crm_core::operation::{End, Relocation};
+use crm_core::operation::Relocation;
 use crm_core::report::findings::is_blockd_silent;
 use crm_core::report::{DiskState, ReplicaReport, StatusReply};
 
@@ -126,15 +126,14 @@ pub(super) fn change_distance(at: At<'_>, volume: &Volume, job: &Relocation) -> 
     None
 }
 
-/// Ends a job as it stands, if a volume in use would lose its majority when the replicas of the job
-/// are near again. `gone` is the one that would leave.
+/// Returns what to tell if the replicas have to stay as they are at the end of a job: a volume in
+/// use would lose its majority with those of the job near again. `gone` would leave.
 pub(super) fn keep_majority(
-    at: At<'_>,
+    status: &StatusReply,
     volume: &Volume,
     job: &Relocation,
     gone: Option<&Replica>,
-) -> Option<Advance> {
-    let status = at.seen.status;
+) -> Option<String> {
     let name = &volume.name;
     let can_serve = |all: Vec<&Replica>| {
         is_majority(all.iter().filter(|r| runs(status, name, &r.node)).count(), all.len())
@@ -145,11 +144,10 @@ pub(super) fn keep_majority(
     let is_lost = can_serve(volume.near().collect()) && !can_serve(after.collect());
     (is_lost && !far.is_empty() && replicas::user(status, volume).is_some()).then(|| {
         let near = Vec::from_iter(far.iter().map(|r| format!("crm volume near {name} {}", r.node)));
-        at.end(End::Failed).saying(format!(
-            "the new replica on {} stays, and what is away stays far, because {name} would have no \
+        format!(
+            "{name} keeps all its replicas, and what is away stays far, because it would have no \
              majority; when all are back: {}",
-            job.to.node,
             near.join("; ")
-        ))
+        )
     })
 }

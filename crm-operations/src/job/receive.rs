@@ -266,7 +266,10 @@ fn swapped(at: At<'_>, arrival: &Arrival, draft: &Volume) -> Next {
         return match (job.progress.end, job.progress.trouble.clone()) {
             (None, _) => Next::Wait,
             (Some(_), Some(trouble)) => failed(trouble),
-            (Some(_), None) => Next::Go(at.end(End::Finished)),
+            (Some(_), None) => {
+                let warnings = job.progress.notes.iter().filter(|note| note.starts_with("warning"));
+                Next::Go(warnings.fold(at.end(End::Finished), Advance::saying))
+            }
         };
     }
     // The snapshot may be a disk of the draft. A reflink would lock it while its replica stops.

@@ -192,12 +192,13 @@ fn without(
     job: &Relocation,
     end: End,
 ) -> Advance {
-    if let Some(kept) = keep_majority(at, volume, job, gone).filter(|_| end != End::Finished) {
-        return kept;
-    }
+    let as_it_is =
+        keep_majority(at.seen.status, volume, job, gone).filter(|_| end != End::Finished);
     let mut rest = volume.clone();
-    rest.replicas.retain(|replica| Some(replica) != gone);
-    rest.far.retain(|node| *node != job.from.node && *node != job.to.node);
+    if as_it_is.is_none() {
+        rest.replicas.retain(|replica| Some(replica) != gone);
+        rest.far.retain(|node| *node != job.from.node && *node != job.to.node);
+    }
     let mut cib = followed(at.state(), &rest);
     let spare = has_spare_instance(&cib, &volume.name);
     if at.job.progress.step == Step::Move
@@ -207,6 +208,9 @@ fn without(
         cib.constraints.retain(|constraint| constraint.id() != ban);
     }
     let commit = (cib != *at.state().cib).then(|| at.commit(cib, "ended"));
+    if let Some(note) = as_it_is {
+        return at.end(End::Failed).with(commit).saying(note);
+    }
     let step = if spare && end != End::Failed { at.to(Step::Release) } else { at.end(end) };
     step.with(commit).with(gone.and_then(|gone| kept::release(at.seen.status, gone)))
 }
@@ -264,6 +268,17 @@ fn loss_of(status: &StatusReply, Relocation { volume, from, to }: &Relocation) -
     Some(Refusal::new(Code::Disk, format!("{node}: {why}")).about(volume))
 }
 
+/// Waits, and says once for what. A new replica that is in use can neither leave nor become far.
+fn await_end_of_use(at: At<'_>, Relocation { volume, to, .. }: &Relocation) -> Next {
+    let node = &to.node;
+    let note =
+        format!("the new disk has failed: stop what uses {volume} on {node}, to end this job");
+    match at.job.progress.notes.contains(&note) {
+        true => Next::Wait,
+        false => Next::Go(at.to(at.job.progress.step).saying(note)),
+    }
+}
+
 pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     let (status, Relocation { volume: name, from, to }) = (at.seen.status, job);
     if at.job.progress.step == Step::Release {
@@ -293,9 +308,8 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     let is_urgent = stays && is_alive(status, &to.node) && is_missed(status, volume, &to.node);
     let patience_ms = if is_urgent { RECONNECT_MS } else { AWAY_MS };
     if let Some(trouble) = loss_of(status, job).filter(|_| at.age_ms() > patience_ms) {
-        // The replica can neither leave nor become far before that use has ended.
         let is_held = stays && is_user(status, volume, &to.node);
-        return if is_held { Next::Wait } else { give_up(trouble) };
+        return if is_held { await_end_of_use(at, job) } else { give_up(trouble) };
     }
     // A good replica leaves only when all that stay are good.
     let counts = stays && good(status, name, &from.node);

@@ -162,7 +162,10 @@ fn can_start(status: &StatusReply, snapshot: &Snapshot, new: &Volume) -> Result<
     let needed = nodes.iter().map(|node| needed_to_start(state, &state.cib, name, node));
     let needed = needed.collect::<Option<Vec<_>>>().filter(|_| runs).unwrap_or_default();
     nodes.first().zip(needed.first()).map_or(Ok(()), |(node, command)| {
-        let how = if state.in_standby(node) { "is in standby" } else { "may not start it" };
+        let how = match state.in_standby(node) {
+            true => "is in standby".to_owned(),
+            false => format!("may not start it before `{command}`"),
+        };
         let why = format!("{name} could not start again: {node} has the snapshot, and {how}");
         Err(Refusal::new(Code::Unavailable, why).about(name).remedy(format!("first: {command}")))
     })
