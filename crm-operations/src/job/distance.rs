@@ -91,10 +91,13 @@ pub(super) fn change_distance(at: At<'_>, volume: &Volume, job: &Relocation) -> 
     let name = &volume.name;
     let is_in_service = |node: &str| is_alive(status, node) && !status.state.in_standby(node);
     let is_lacked = |node: &String| at.age_ms() > RECONNECT_MS && is_missed(status, volume, node);
+    // Without a primary, a full copy enters the record only when all near replicas are connected.
+    let is_full = replicas::of(status, name, new).is_some_and(|r| r.disk == DiskState::UpToDate);
     // A far node has no device, so a client stays near while it can.
     let is_spared = |node: &String| {
         let may_start = node == new && at.age_ms() <= FOLLOW_MS;
-        is_in_service(node) && (may_start || is_listed_client(volume, node) && !is_lacked(node))
+        let is_client = is_listed_client(volume, node) && (node == new || !is_full);
+        is_in_service(node) && (may_start || is_client && !is_lacked(node))
     };
     let is_away = |node: &String| match node == new && is_lacked(node) {
         true => may_be_far(status, volume, node),
