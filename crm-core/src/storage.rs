@@ -407,6 +407,9 @@ pub enum StorageEntry {
         volume: String,
         /// The key of the snapshot.
         snapshot: String,
+        /// The nodes that get a blank disk although they have a copy.
+        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+        without: BTreeSet<String>,
     },
     /// Records a snapshot before its copies are made, so that none of them is ever forgotten.
     Begin(Box<Snapshot>),

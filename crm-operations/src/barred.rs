@@ -55,9 +55,10 @@ pub fn needed_to_serve(cib: &Cib, volume: &str, node: &str) -> Option<String> {
     let disk = runner(cib, volume)?;
     cib.volume(volume).filter(|it| it.options.clients().next().is_none())?;
     let follows = |id: &str| {
+        let top = cib.top_of(id).map(Resource::id);
         cib.constraints.iter().any(|constraint| {
             matches!(constraint, Constraint::Colocation(one)
-                if one.score == Score::INF && one.with == disk && one.rsc == id)
+                if one.score == Score::INF && one.with == disk && (one.rsc == id || Some(one.rsc.as_str()) == top))
         })
     };
     let bars = |one: &Location| match &one.target {
@@ -73,4 +74,10 @@ pub fn needed_to_serve(cib: &Cib, volume: &str, node: &str) -> Option<String> {
         }
         Constraint::Location(_) | Constraint::Colocation(_) | Constraint::Order(_) => None,
     })
+}
+
+/// Orders the nodes on which a volume could begin with its data. The least is the best.
+pub(crate) fn rank_as_source(state: &State, cib: &Cib, volume: &str, node: &str) -> (bool, bool) {
+    let waits = needed_to_start(state, cib, volume, node).is_some();
+    (waits, needed_to_serve(cib, volume, node).is_some())
 }

@@ -25,6 +25,8 @@ pub(super) fn needs_ids(command: &Command) -> bool {
                 ..
             } | Command::Reunite { .. }
         )
+        || matches!(command, Command::Storage(StorageEntry::Origin { without, .. })
+            if !without.is_empty())
         || matches!(command, Command::Job(JobEntry::Begin(job))
             if matches!(job.task, Task::Arrange(_) | Task::Receive { .. }))
         || matches!(

@@ -324,7 +324,9 @@ impl State {
             StorageEntry::Work { node, path, task, stage } => {
                 self.work(&node, &path, task, stage).ok_or(Outcome::Stale)?;
             }
-            StorageEntry::Origin { volume, snapshot } => self.set_origin(&volume, &snapshot)?,
+            StorageEntry::Origin { volume, snapshot, without } => {
+                self.set_origin(&volume, &snapshot, &without)?;
+            }
             StorageEntry::Begin(snapshot) => self.begin_snapshot(*snapshot)?,
             StorageEntry::Confirm { snapshot, id, nodes } => {
                 found(&snapshot, id).filter(|one| !one.complete).ok_or(Outcome::Stale)?;
@@ -354,7 +356,12 @@ impl State {
     }
 
     /// Makes the replicas that are copies of a snapshot the first ones of their new volume.
-    fn set_origin(&mut self, name: &str, key: &str) -> Result<(), Outcome> {
+    fn set_origin(
+        &mut self,
+        name: &str,
+        key: &str,
+        without: &BTreeSet<String>,
+    ) -> Result<(), Outcome> {
         let has_ids = self.has_ids();
         let snapshot = self.storage.snapshots.get(key).filter(|one| one.complete).cloned();
         let (Some(volume), Some(snapshot)) = (self.cib.volume(name), snapshot) else {
@@ -362,7 +369,7 @@ impl State {
         };
         let storage = Arc::make_mut(&mut self.storage);
         let mut first = BTreeSet::new();
-        for replica in volume.near() {
+        for replica in volume.near().filter(|replica| !without.contains(&replica.node)) {
             let there =
                 |path: &&String| storage.disk(&replica.node, path).is_none_or(|d| !d.missing);
             let origin = snapshot.copies.get(&replica.node).filter(there);

@@ -8,7 +8,7 @@ use super::source::{
     earlier, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
 };
 use super::{Consent, Inspect, unknown};
-use crate::barred::{needed_to_serve, needed_to_start};
+use crate::barred::rank_as_source;
 use crate::status::replicas::on_no_member;
 use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
@@ -128,9 +128,8 @@ pub fn check(
     let whole = |node: &&String| complete.contains(*node) && !new.far.contains(*node);
     // The others wait until the source starts. After a split brain their data may differ, so the
     // order in the definition decides alone.
-    let waits = |node: &&String| !was_split && needed_to_start(state, cib, name, node).is_some();
-    let is_idle = |node: &&String| !was_split && needed_to_serve(cib, name, node).is_some();
-    let best = untouched.iter().filter(whole).min_by_key(|node| (waits(node), is_idle(node)));
+    let rank = |node: &&String| (!was_split).then(|| rank_as_source(state, cib, name, node));
+    let best = untouched.iter().filter(whole).min_by_key(rank);
     let Some(source) = best.cloned() else {
         let why = "no disk with all of its data is unchanged".to_owned();
         return Err(no(Code::DataLoss, why).remedy(remedy));

@@ -114,7 +114,7 @@ pub(super) fn open(
     draft.device = format!("/dev/crm/by-name/{name}{ENDING}");
     draft.options = VolumeOptions::default();
     let mut changes = vec![asker.edit(vec![Edit::AddVolume(draft.clone())])];
-    changes.extend(base.map(|base| rollback::origin(&draft.name, &base.key())));
+    changes.extend(base.map(|base| rollback::origin(&draft.name, &base.key(), [].into())));
     let task = Task::Receive { arrival, draft: Box::new(draft) };
     Ok(Opening { task, step: Step::Attach, changes })
 }

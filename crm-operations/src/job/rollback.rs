@@ -6,7 +6,7 @@
 
 use super::definition::{acceptance, with_volume};
 use super::unmanaged;
-use crate::barred::{needed_to_serve, needed_to_start, runner};
+use crate::barred::{needed_to_serve, needed_to_start, rank_as_source, runner};
 use crate::drafts::receiving;
 use crate::named;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on, hold};
@@ -18,17 +18,19 @@ use crm_core::operation::{End, Held, JobId, Service, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::storage::{Cause, PoolDisk, Snapshot, StorageEntry};
-use crm_core::store::{Command, Edit, plain_name};
+use crm_core::store::{Command, Edit, State, plain_name};
+use std::collections::BTreeSet;
 
 /// How long the data from before a rollback is kept, in milliseconds.
 const UNDO_MS: u64 = 7 * 24 * 3_600_000;
 /// How long the nodes may take to make and accept the new disks, in milliseconds.
 const ATTACH_MS: u64 = 120_000;
 
-pub(super) fn origin(volume: &str, snapshot: &str) -> Command {
+pub(super) fn origin(volume: &str, snapshot: &str, without: BTreeSet<String>) -> Command {
     Command::Storage(StorageEntry::Origin {
         volume: volume.to_owned(),
         snapshot: snapshot.to_owned(),
+        without,
     })
 }
 
@@ -76,7 +78,10 @@ pub(super) fn clone(
     if room(state, &cib).is_ok() {
         volume = whole;
     }
-    let changes = vec![asker.edit(vec![Edit::AddVolume(volume.clone())]), origin(&name, key)];
+    let changes = vec![
+        asker.edit(vec![Edit::AddVolume(volume.clone())]),
+        origin(&name, key, BTreeSet::new()),
+    ];
     let service = Service { name, statements: String::new(), volume: Some(volume), files: None };
     let task = Task::Create { service: Box::new(service), force: false };
     Ok(Opening { task, step: Step::Attach, changes })
@@ -171,24 +176,39 @@ fn can_start(status: &StatusReply, snapshot: &Snapshot, new: &Volume) -> Result<
     })
 }
 
-/// Returns a warning if the services may have to wait for a whole copy after a rollback.
-fn late_start(status: &StatusReply, name: &str, key: &str) -> Option<String> {
+/// Returns the nodes whose copies are left unused. Of the disks that an earlier rollback has left,
+/// only the one that is cloned first counts, so that has to be where the services can run.
+fn worse_sources(
+    status: &StatusReply,
+    snapshot: &Snapshot,
+    new: &Volume,
+) -> Result<BTreeSet<String>, Refusal> {
     let state = &status.state;
-    let snapshot = state.storage.snapshots.get(key)?;
-    named::manager(&state.cib, name)?;
-    let nodes = sources(status, snapshot, state.cib.volume(name)?).ok()?;
-    let barred = Vec::from_iter(nodes.iter().filter_map(|node| {
-        let to_start = needed_to_start(state, &state.cib, name, node);
-        Some((node, to_start.or_else(|| needed_to_serve(&state.cib, name, node))?))
-    }));
-    // Of the disks that an earlier rollback has left, only the one that is cloned first counts.
-    let matters = barred.len() == nodes.len() || snapshot.cause == Cause::Rollback;
-    barred.first().filter(|_| matters).map(|(node, command)| {
-        format!(
-            "warning: only {node} may have this data at first, and the services may not run there; \
-             if they do not start: {command}"
-        )
-    })
+    if snapshot.cause != Cause::Rollback || !state.has_ids() {
+        return Ok(BTreeSet::new());
+    }
+    let rank = |node: &String| rank_as_source(state, &state.cib, &new.name, node);
+    let nodes = sources(status, snapshot, new)?;
+    let best = nodes.iter().map(rank).min();
+    Ok(nodes.into_iter().filter(|node| Some(rank(node)) > best).collect())
+}
+
+/// Returns a warning if the data of a running volume is only where its services may not run.
+fn late_start(state: &State, name: &str) -> Option<String> {
+    let id = named::manager(&state.cib, name)?;
+    let active = active_on(state, id);
+    let needed = |node: &String| {
+        let is_left_out = !active.is_empty() && !active.contains(&node.as_str());
+        needed_to_start(state, &state.cib, name, node)
+            .or_else(|| needed_to_serve(&state.cib, name, node))
+            .or_else(|| is_left_out.then(|| format!("crm why {id}")))
+    };
+    let good = state.up_to_date(name);
+    let commands = good.iter().map(needed).collect::<Option<Vec<_>>>()?;
+    let (node, command) = good.first().zip(commands.first())?;
+    Some(format!(
+        "warning: only {node} has this data, and the services may not run there: {command}"
+    ))
 }
 
 pub(super) fn open(
@@ -230,9 +250,11 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
     let (status, state, now_ms) = (at.seen.status, at.state(), at.seen.now_ms);
     let old = named::volume(&state.cib, name)?;
     unused(status, old)?;
-    let new = successor(status, old, find(state, key)?)?;
+    let snapshot = find(state, key)?;
+    let new = successor(status, old, snapshot)?;
+    let without = worse_sources(status, snapshot, &new)?;
     let mut changes =
-        vec![at.commit(with_volume(&state.cib, new), "rolled back"), origin(name, key)];
+        vec![at.commit(with_volume(&state.cib, new), "rolled back"), origin(name, key, without)];
     let label = dated(&before(at.job.id), now_ms);
     let cause = Cause::Rollback;
     // Nobody has given up what a stream replaces. Its client deletes that, if it has nothing new.
@@ -317,7 +339,7 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
         _ if !at.seen.idle && at.age_ms() <= ATTACH_MS => return Next::Wait,
         _ if has_data() => {
             let done = at.end(End::Finished).saying(format!("{name} has the data of {key}"));
-            late_start(status, name, key).into_iter().fold(done, Advance::saying)
+            late_start(at.state(), name).into_iter().fold(done, Advance::saying)
         }
         _ if at.age_ms() <= ATTACH_MS => return Next::Wait,
         _ => {

@@ -1,4 +1,5 @@
 """One replica has to go on alone, while the node of the other one is online."""
+from kit import status as st
 from kit.cluster import device
 from kit.host import until, within
 
@@ -232,7 +233,45 @@ def rollback_to_a_copy_on_a_banned_node(o: Owner) -> None:
     o.must("crm --wait configure location ban r0-disks -inf: alpha")
     said = o.do("crm snapshot rollback r0@s --yes")
     need(said.code and "crm configure delete ban" in said.text, f"no refusal: {said.text}")
-    o.must("crm configure delete ban")
+    o.must("crm configure delete ban && crm configure property resync-rate=64KiB")
     o.must("crm --wait configure location ban r0-disks role=Master -inf: alpha")
     said = o.do("crm snapshot rollback r0@s --yes")
     need(not said.code and "crm configure delete ban" in said.text, f"no warning: {said.text}")
+
+
+@case("own")
+def rollback_is_taken_back_beside_a_standby(o: Owner) -> None:
+    """Both nodes have a copy, and only one of them counts. Which one was a race."""
+    o.filled("r0")
+    o.manage("r0")
+    o.snapshot("r0")
+    data = write(o, "r0", "alpha")
+    o.must("crm snapshot rollback r0@s --yes")
+    key = next(key for key in st.snapshots(o.status()) if "before-rollback" in key)
+    o.must("crm node standby alpha --wait")
+    for _ in range(3):
+        o.must(f"crm snapshot rollback {key} --yes")
+        need_promotion(o, "beta", data)
+
+
+@case("own")
+def deleted_volume_returns_with_a_ban_in_a_group(o: Owner) -> None:
+    """One member of the group that uses it is banned."""
+    o.filled("r0")
+    o.manage("r0")
+    data = write(o, "r0", "alpha")
+    o.must("crm --wait configure", text="""
+        primitive one ocf:heartbeat:Dummy
+        primitive two ocf:heartbeat:Dummy
+        group both one two
+        colocation beside inf: both r0-disks:Master
+        location ban two -inf: alpha
+        property resync-rate=64KiB
+        commit
+        """)
+    o.must("crm export >/tmp/saved.yaml && crm resource stop both --wait")
+    o.must("crm resource stop r0-disks --wait")
+    o.must("crm --force --wait configure delete both one two r0-disks r0-disk r0")
+    o.rest()
+    o.must("crm apply /tmp/saved.yaml")
+    need_promotion(o, "beta", data)
