@@ -57,6 +57,10 @@ impl<D: Clone> Engine<D> {
         if others_far {
             // An absent replica that is far now no longer has to be heard.
             self.judge();
+            // It may have kept this replica from reporting a resync that has ended.
+            if !self.is_primary() && self.announces() {
+                self.announce(u32::MAX);
+            }
         }
     }
 
