@@ -16,12 +16,20 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout_at;
 
+/// How often a change is checked again because others have changed the cluster meanwhile.
+pub(crate) const ATTEMPTS: usize = 20;
 /// How long a change of the configuration may wait for a leader.
 const CHANGE_LIMIT: Duration = Duration::from_secs(10);
 /// How long a command waits for a volume that may be primary only for a moment.
 const FREE_LIMIT: Duration = Duration::from_secs(3);
 /// Longest pause before a change is tried again while there is no leader.
 pub(crate) const AGAIN: Duration = Duration::from_millis(50);
+
+/// Returns the refusal after the last of the [`ATTEMPTS`].
+pub(crate) fn overtaken() -> Refusal {
+    let why = format!("others have changed the cluster {ATTEMPTS} times meanwhile");
+    Refusal::new(Code::Outdated, why).remedy("run the command again")
+}
 
 fn silent(error: impl std::error::Error) -> NoReport {
     NoReport::Silent(error.to_string())
@@ -35,6 +43,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// Returns the state as this node has it now.
+    pub(crate) fn state(&self) -> Arc<State> {
+        self.handle.state().borrow().clone()
+    }
+
     /// Passes a request to the daemon's task and returns the reply.
     pub(crate) async fn ask_daemon(&self, request: Request) -> Reply {
         let (reply, answer) = oneshot::channel();
@@ -101,7 +114,24 @@ impl Client {
     /// Admits a change and writes it to the log. Waits for a leader, up to a time limit. The
     /// outcome is never a refusal.
     pub(crate) async fn write(&self, command: Command, force: bool) -> Result<Outcome, Refusal> {
-        let state = self.handle.state().borrow().clone();
+        for _ in 0..ATTEMPTS {
+            let outcome = self.write_as_of(self.state(), command.clone(), force).await?;
+            // Replicas have changed while the guards ran. They judge the new state.
+            if outcome != Outcome::Stale || !matches!(command, Command::CommitCib { .. }) {
+                return Ok(outcome);
+            }
+        }
+        Err(overtaken())
+    }
+
+    /// As [`Self::write`], for a change that was decided in this state. If the outcome is stale, it
+    /// has to be decided again.
+    pub(crate) async fn write_as_of(
+        &self,
+        state: Arc<State>,
+        command: Command,
+        force: bool,
+    ) -> Result<Outcome, Refusal> {
         let seen = Arc::clone(&state);
         let command = self.judge(force, move |facts| admit(&seen, command, facts)).await?;
         if let Some(why) = self.unknown_unit(&state, &command).await {
@@ -137,13 +167,7 @@ impl Client {
 
     /// As [`Self::write`], for the requests whose replies have no code.
     pub(crate) async fn change(&self, command: Command) -> Reply {
-        match self.write(command, false).await {
-            Ok(outcome) => Reply::Outcome(outcome),
-            Err(Refusal { why, remedy, .. }) if remedy.is_empty() => {
-                Reply::Outcome(Outcome::Refused { why })
-            }
-            Err(Refusal { why, remedy, .. }) => refused(&why, &remedy),
-        }
+        reply_of(self.write(command, false).await)
     }
 
     /// Writes a change to the log, and waits until the other nodes have it, too: an agent may have
@@ -196,6 +220,17 @@ fn remedy(reply: &Reply) -> String {
         "try again in a moment: a leader is being elected".to_owned()
     } else {
         format!("bring {} back, then run the command again", gone.join(", "))
+    }
+}
+
+/// Returns the reply to a change, for the requests whose replies have no code.
+pub(crate) fn reply_of(written: Result<Outcome, Refusal>) -> Reply {
+    match written {
+        Ok(outcome) => Reply::Outcome(outcome),
+        Err(Refusal { why, remedy, .. }) if remedy.is_empty() => {
+            Reply::Outcome(Outcome::Refused { why })
+        }
+        Err(Refusal { why, remedy, .. }) => refused(&why, &remedy),
     }
 }
 

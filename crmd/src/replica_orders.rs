@@ -1,16 +1,17 @@
 //! Guards the requests with which a client changes a replica by itself. They are older than jobs.
 
 use crate::block::Link;
-use crate::change::{AGAIN, Client, refused};
+use crate::change::{AGAIN, ATTEMPTS, Client, overtaken, refused, reply_of};
 use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
-use crm_core::store::{Command, Decision, Outcome};
+use crm_core::store::{Command, Decision, Outcome, State};
 use crm_operations::job::{
     Asker, before_discard, may_decide, may_discard, may_invalidate, may_promote,
 };
 use crm_proto::block::{self, Connection, PeerStatus, Request, Usage};
 use crm_proto::local::Reply;
 use crm_proto::peer::DiskWork;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -105,7 +106,7 @@ impl Client {
     async fn guard_order(&self, request: &Request, node: &str) -> Result<(), Refusal> {
         let state = self.handle.state().borrow().clone();
         if let Request::Trust { volume } = request {
-            self.may_decide(volume.clone(), node.to_owned(), Decision::Trust).await
+            self.may_decide(volume.clone(), node.to_owned(), Decision::Trust).await.map(drop)
         } else if let Request::DiscardMyData { volume } = request {
             self.prepare_discard(volume, node).await
         } else if let Request::Drop { volume, peers, .. } = request
@@ -165,21 +166,37 @@ impl Client {
         self.on_disk(node, work).await
     }
 
+    /// Checks a decision, and returns the state in which it is allowed.
     async fn may_decide(
         &self,
         volume: String,
         node: String,
         what: Decision,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Arc<State>, Refusal> {
         let status = self.status().await?;
-        self.judge(true, move |facts| may_decide(&status, (&volume, &node), what, facts)).await
+        self.judge(true, move |facts| {
+            may_decide(&status, (&volume, &node), what, facts)?;
+            Ok(Arc::new(status.state.clone()))
+        })
+        .await
     }
 
     /// Writes a person's decision about a replica to the log.
     pub(crate) async fn decide(&self, volume: String, node: String, decision: Decision) -> Reply {
-        match self.may_decide(volume.clone(), node.clone(), decision).await {
-            Ok(()) => self.change(Command::DecideReplica { volume, node, decision }).await,
-            Err(Refusal { why, remedy, .. }) => refused(&why, &remedy),
+        for _ in 0..ATTEMPTS {
+            let seen = match self.may_decide(volume.clone(), node.clone(), decision).await {
+                Ok(seen) => seen,
+                Err(Refusal { why, remedy, .. }) => return refused(&why, &remedy),
+            };
+            let entry =
+                Command::DecideReplica { volume: volume.clone(), node: node.clone(), decision };
+            // Without a precondition, a stale entry stays stale.
+            let is_final = !seen.has_ids() || seen.cib.volume(&volume).is_none();
+            let written = self.write_as_of(seen, entry, false).await;
+            if is_final || written != Ok(Outcome::Stale) {
+                return reply_of(written);
+            }
         }
+        reply_of(Err(overtaken()))
     }
 }

@@ -299,6 +299,8 @@ pub enum Command {
     },
     /// Applies these commands as one: all of them, or none. At most one changes the configuration.
     All(Vec<Self>),
+    /// Changes nothing, and is stale unless this holds. [`Self::All`] checks it first.
+    Require(super::Precondition),
     /// Applies these commands in their order, each by itself. All must be reports
     /// ([`Self::is_report`]). One entry for many of them saves their syncs and round trips.
     Reports(Vec<Self>),

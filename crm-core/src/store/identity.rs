@@ -24,6 +24,7 @@ pub(super) fn needs_ids(command: &Command) -> bool {
                 decision: Decision::GiveUp | Decision::Unseen | Decision::Untouched,
                 ..
             } | Command::Reunite { .. }
+                | Command::Require(_)
         )
         || matches!(command, Command::Storage(StorageEntry::Origin { without, .. })
             if !without.is_empty())

@@ -109,8 +109,9 @@ impl State {
             return refused;
         }
         let mut next = self.clone();
-        let (entries, changes): (Vec<_>, Vec<_>) =
-            commands.into_iter().partition(|command| matches!(command, Command::Job(_)));
+        let comes_first =
+            |command: &Command| matches!(command, Command::Job(_) | Command::Require(_));
+        let (entries, changes): (Vec<_>, Vec<_>) = commands.into_iter().partition(comes_first);
         let mut owner = None;
         for command in entries {
             if let Command::Job(JobEntry::Advance { id, .. }) = &command {

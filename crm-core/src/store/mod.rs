@@ -15,6 +15,7 @@ mod member_removal;
 mod members;
 mod own_writes;
 mod owner;
+mod precondition;
 mod quorum;
 mod records;
 mod remotes;
@@ -51,6 +52,7 @@ pub use leases::LEVEL_OF_SHARING;
 pub use level::{LEVEL, LEVEL_OF_REPORTS};
 pub use member_removal::NotRemoved;
 pub use members::forget_node;
+pub use precondition::Precondition;
 pub use records::{
     Build, Certificate, Checkpoint, DataRecords, Decision, Departed, Disarmed, FenceRequest,
     Fencing, Jobs, Member, MemberRole, Recovered, Replicas, Retired, SecretVersion, Trial,
@@ -96,6 +98,8 @@ impl State {
             Command::Trial(step) => self.trial_step(step),
             Command::Reunite { node, records, commit } => self.reunite(&node, &records, commit),
             Command::All(commands) => self.all(commands),
+            Command::Require(needed) if self.holds(&needed) => self.done(),
+            Command::Require(_) => Outcome::Stale,
             Command::Reports(reports) => self.reports(reports),
             Command::Job(entry) => self.job_entry(entry),
             Command::Ticket { name, ticket } => self.set_ticket(name, ticket),

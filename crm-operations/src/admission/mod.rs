@@ -13,6 +13,7 @@ pub mod losses;
 mod merge;
 pub mod newest;
 mod paths;
+mod preconditions;
 pub mod restore;
 pub(crate) mod source;
 pub(crate) mod unknown;
@@ -71,6 +72,8 @@ impl AgentCatalog for AnyAgent {
 /// gets new paths for the disks that its pools lack. A replica that is to be on another node is
 /// moved by a job.
 ///
+/// An entry that gives up a copy of a volume is stale if its replicas get worse after `state`.
+///
 /// # Errors
 /// The reasons that `--force` would override, and the first one that it would not.
 pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Command, Refusal> {
@@ -83,7 +86,7 @@ pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<C
     };
     let facts = &mut Facts { catalog: facts.catalog, inspect, force: facts.force };
     let entry = wished(state, command, facts, &mut consent);
-    consent.verdict(entry)
+    consent.verdict(entry).map(|entry| preconditions::added(state, entry))
 }
 
 fn wished(

@@ -1,6 +1,6 @@
 //! Plays jobs on the real log and the real planner, with a fault at each of their steps.
 
-use super::{Next, Seen, may_cancel, next};
+use super::{Next, Seen, may_cancel, next, start};
 use crate::admission::newest::may_trust;
 use crate::admission::{Facts, admit};
 use crate::status::replicas;
@@ -8,8 +8,8 @@ use crate::test_cluster::{ASKER, Cluster, NODES, create};
 use crm_core::cib::{Cib, Replica, Role, Volume};
 use crm_core::operation::{End, Operation, Resize, Step};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::{DiskReport, NoReport};
-use crm_core::store::{Command, Edit, JobEntry, Retired};
+use crm_core::report::{DiskReport, DiskState, NoReport, ReplicaReport};
+use crm_core::store::{Command, Edit, JobEntry, Outcome, Retired};
 use crm_core::text::{Session, read};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -95,6 +95,30 @@ fn no_request_gives_up_the_newest_replica_or_the_one_in_use() {
         assert_eq!(cluster.begin(operation, force).unwrap_err().code, Code::DataLoss);
     }
     assert_eq!(Cluster::with_service().begin(remove("alpha"), true).unwrap_err().code, Code::InUse);
+}
+
+#[test]
+fn a_replica_does_not_leave_if_the_others_change_while_the_guards_run() {
+    let before = Cluster::with_service();
+    let primary = before.place("db-server").unwrap();
+    let spare = NODES.into_iter().find(|node| *node != primary).unwrap();
+    let mut without = Cib::clone(&before.state.cib);
+    without.volumes[0].replicas.retain(|replica| replica.node != spare);
+    let begun = before.judge(false, |facts| start(remove(spare), &before.status(), ASKER, facts));
+    for command in [begun.unwrap().command(), ASKER.commit(&before.state, without)] {
+        let entry = before.judge(true, |facts| admit(&before.state, command, facts)).unwrap();
+        assert!(matches!(before.state.clone().apply(entry.clone()), Outcome::Done { .. }));
+        for (node, disk, is_primary) in
+            [(spare, DiskState::UpToDate, true), (primary, DiskState::Inconsistent, false)]
+        {
+            let mut state = before.state.clone();
+            let report = ReplicaReport { primary: is_primary, ..ReplicaReport::new(disk, 7) };
+            let said = (ReplicaReport::attribute("db-data"), serde_json::to_string(&report).ok());
+            state.apply(Command::SetAttrs { node: node.into(), session: None, attrs: vec![said] });
+            assert_eq!(state.apply(entry.clone()), Outcome::Stale, "{node}");
+            assert_eq!(state.cib, before.state.cib);
+        }
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ mod worker;
 
 pub(crate) use worker::program;
 
-use crate::change::Client;
+use crate::change::{ATTEMPTS, Client, overtaken};
 use crm_core::operation::{Job, JobId, Operation, Step};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
@@ -18,8 +18,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-/// How often an operation is checked again because others have changed the cluster meanwhile.
-pub(crate) const ATTEMPTS: usize = 20;
 /// The longest time between two looks at an open job. Not all that it waits for is in the log.
 const LOOK: Duration = Duration::from_millis(250);
 /// A look needs a plan. The pause after it is this many times as long, so that a job does not slow
@@ -57,6 +55,7 @@ impl Client {
         }
         for _ in 0..ATTEMPTS {
             let (status, operation) = (self.status().await?, operation.clone());
+            let seen = Arc::new(status.state.clone());
             let (author, command) = (asker.author.to_owned(), asker.command.to_owned());
             let start = self.judge(force, move |facts| {
                 let asker =
@@ -65,13 +64,12 @@ impl Client {
             });
             let start = start.await?;
             let id = start.job.id;
-            if let Outcome::Done { .. } = self.write(start.command(), force).await? {
+            if let Outcome::Done { .. } = self.write_as_of(seen, start.command(), force).await? {
                 self.handle.spread().await;
                 return Ok(Reply::Job(id));
             }
         }
-        let why = format!("others have changed the cluster {ATTEMPTS} times meanwhile");
-        Err(Refusal::new(Code::Outdated, why).remedy("run the command again"))
+        Err(overtaken())
     }
 
     /// Notes that a job is to be undone.
@@ -82,12 +80,12 @@ impl Client {
         self.write(Command::Job(JobEntry::Cancel(id)), false).await.map(|_| Reply::Job(id))
     }
 
-    /// Writes a step of a job. If the cluster refuses its changes, writes what follows from that.
-    /// Returns whether the step was made.
-    async fn advance(&self, job: &Job, step: Advance) -> Result<bool, Refusal> {
+    /// Writes a step of a job that was decided in the state `seen`. If the cluster refuses its
+    /// changes, writes what follows from that. Returns whether the step was made.
+    async fn advance(&self, seen: Arc<State>, job: &Job, step: Advance) -> Result<bool, Refusal> {
         let (end, to) = (step.progress.end.is_some(), step.progress.clone());
         // The guards that a person may overrule were passed when the job began.
-        match self.write(step.command(job), true).await {
+        match self.write_as_of(seen, step.command(job), true).await {
             Ok(Outcome::Done { .. }) => {
                 let after = Job { progress: to, ..job.clone() };
                 let why = after.progress.trouble.as_ref().filter(|_| end).map(|t| t.why.as_str());
@@ -157,14 +155,15 @@ async fn look(
     let (idle, status) = (waited == Reply::Waited { idle: true }, client.status().await?);
     // A job that has moved on meanwhile has made changes of which `idle` knows nothing.
     for job in open.into_iter().filter(|job| status.state.jobs.get(job.id) == Some(*job)) {
-        let (record, status) = (job.clone(), Arc::clone(&status));
+        let record = job.clone();
+        let seen = Arc::clone(&status);
         let next = client.judge(false, move |_| {
-            Ok(job::next(&record, Seen { status: &status, idle, now_ms: crm_host::wall_ms() }))
+            Ok(job::next(&record, Seen { status: &seen, idle, now_ms: crm_host::wall_ms() }))
         });
         match next.await? {
             Next::Go(step) if leadership.me_leader => {
                 // The next job needs a status that has the changes of this one.
-                if client.advance(job, step).await? {
+                if client.advance(Arc::new(status.state.clone()), job, step).await? {
                     return Ok(());
                 }
             }

@@ -16,8 +16,7 @@ pub(crate) use resync::{Resyncs, keep as keep_replica};
 pub(crate) use snapshots::survey_for;
 pub(crate) use tools::Tools;
 
-use crate::change::Client;
-use crate::jobs::ATTEMPTS;
+use crate::change::{ATTEMPTS, Client, overtaken};
 use crm_core::cib::Replica;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::{Cause, PoolDisk, StorageEntry};
@@ -47,13 +46,13 @@ impl Client {
         for _ in 0..ATTEMPTS {
             let state = self.handle.state().borrow().clone();
             let asker = Asker { author, command: &command, now_ms: crm_host::wall_ms() };
-            if let Outcome::Done { .. } = self.write(deletion(&state, asker, name)?, false).await? {
+            let entry = deletion(&state, asker, name)?;
+            if let Outcome::Done { .. } = self.write_as_of(state, entry, false).await? {
                 return Ok(());
             }
             self.handle.spread().await;
         }
-        let why = format!("others have changed the cluster {ATTEMPTS} times meanwhile");
-        Err(Refusal::new(Code::Outdated, why).remedy("run the command again"))
+        Err(overtaken())
     }
 
     async fn reclaim(&self, pool: Option<&str>) -> Result<String, Refusal> {
