@@ -106,6 +106,18 @@ pub fn consequences(status: &StatusReply, cib: &Cib) -> String {
     if lines.is_empty() { lines } else { format!("the cluster will:{lines}") }
 }
 
+/// Returns a primitive that `cib` would start or promote, and that now has no place for that.
+#[must_use]
+pub(crate) fn gain(status: &StatusReply, cib: &Cib) -> Option<String> {
+    let served = |plan: &Plan| -> BTreeSet<(String, bool)> {
+        let placed = plan.placements.iter().filter(|p| p.node.is_some() && p.role != Role::Stopped);
+        let roles = placed.flat_map(|p| [(p, false), (p, p.role == Role::Promoted)]);
+        roles.map(|(p, promoted)| (p.instance.resource.clone(), promoted)).collect()
+    };
+    let now = served(&status.plan);
+    served(&plan(status, cib)).into_iter().find(|one| !now.contains(one)).map(|(id, _)| id)
+}
+
 /// Returns the primitives that run now and would stop as a side effect of `cib`: it still has
 /// them, and does not ask for their stop.
 #[must_use]

@@ -6,7 +6,7 @@
 use super::definition::{FOLLOW_MS, with_volume};
 use crate::named;
 use crate::record::{Advance, At, is_stopped, role};
-use crate::status::replicas::{self, Condition, condition};
+use crate::status::replicas::{self, Condition, condition, is_majority};
 use crm_core::cib::{Replica, Volume};
 use crm_core::operation::Relocation;
 use crm_core::report::findings::is_blockd_silent;
@@ -33,11 +33,6 @@ fn runs(status: &StatusReply, volume: &str, node: &str) -> bool {
     is_alive(status, node)
         && !is_blockd_silent(&status.state, node)
         && replicas::of(status, volume, node).is_some_and(|r| r.disk != DiskState::Diskless)
-}
-
-/// Only three or more replicas need a majority.
-const fn is_majority(present: usize, all: usize) -> bool {
-    all < 3 || present * 2 > all
 }
 
 /// Returns whether the primary has no majority, and is not connected to this replica. Without a

@@ -23,6 +23,7 @@ mod delete;
 mod distance;
 mod drain;
 mod following;
+mod handover;
 mod moves;
 pub mod receive;
 mod relocation;
@@ -199,8 +200,14 @@ pub fn worked(job: &Job, result: Result<(), String>, now_ms: u64) -> Advance {
 #[must_use]
 pub fn refused(job: &Job, refusal: Refusal, now_ms: u64) -> Advance {
     match (&job.task, job.progress.step) {
+        // The step says whether there is a ban to lift.
+        (Task::MoveReplica(_), step @ (Step::Copy | Step::Move))
+            if job.progress.trouble.is_none() =>
+        {
+            Advance::to(job, step, now_ms)
+        }
         (Task::Create { .. }, Step::Configure)
-        | (Task::MoveReplica(_), Step::Copy | Step::Move)
+        | (Task::RollBack { .. }, Step::Attach)
         | (Task::Receive { .. }, Step::Attach | Step::Configure) => {
             Advance::to(job, Step::Remove, now_ms)
         }

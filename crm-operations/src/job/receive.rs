@@ -247,9 +247,7 @@ fn rollback_of<'a>(state: &'a State, id: JobId, key: &str) -> Option<&'a Job> {
 /// Returns the snapshot of the data that a job has replaced by that of `key`.
 #[must_use]
 pub fn replaced<'a>(state: &'a State, id: JobId, key: &str) -> Option<&'a Snapshot> {
-    let word = format!("{}-", rollback::before(rollback_of(state, id, key)?.id));
-    let own = state.own_snapshots(key.split_once('@')?.0);
-    own.into_iter().rfind(|one| one.name.starts_with(&word))
+    rollback::replaced_by(state, rollback_of(state, id, key)?.id, key.split_once('@')?.0)
 }
 
 /// Begins the rollback to the snapshot that has arrived, and ends with it.

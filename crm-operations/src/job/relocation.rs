@@ -9,7 +9,8 @@ use super::distance::{
     keep_majority,
 };
 use super::following::{companions, followed, has_spare_instance, trim};
-use super::{moves, unmanaged};
+use super::handover::{give_back, is_about_to_serve, lift_ban, move_away, unban};
+use super::unmanaged;
 use crate::admission::unknown::only_if_blank;
 use crate::barred::{banned, runner};
 use crate::named;
@@ -201,11 +202,8 @@ fn without(
     }
     let mut cib = followed(at.state(), &rest);
     let spare = has_spare_instance(&cib, &volume.name);
-    if at.job.progress.step == Step::Move
-        && let Some(id) = runner(&at.state().cib, &volume.name)
-    {
-        let ban = format!("cli-ban-{id}-on-{}", job.from.node);
-        cib.constraints.retain(|constraint| constraint.id() != ban);
+    if at.job.progress.step == Step::Move {
+        lift_ban(&mut cib, job);
     }
     let commit = (cib != *at.state().cib).then(|| at.commit(cib, "ended"));
     if let Some(note) = as_it_is {
@@ -279,26 +277,45 @@ fn await_end_of_use(at: At<'_>, Relocation { volume, to, .. }: &Relocation) -> N
     }
 }
 
+/// Returns the step that removes the old replica.
+fn finish(at: At<'_>, volume: &Volume, job: &Relocation) -> Advance {
+    let name = &volume.name;
+    let (from, to) = (&job.from.node, &job.to.node);
+    let said = format!("the replica of {name} has moved from {from} to {to}");
+    let done = without(at, volume, Some(&job.from), job, End::Finished).saying(said);
+    let behind = companions(&at.state().cib, name).filter(|other| !other.is_on(to));
+    behind.fold(done, |done, Volume { name: other, .. }| {
+        done.saying(format!(
+            "warning: its service cannot run on {to} without {other}: \
+             crm volume move {other} {from} {to}"
+        ))
+    })
+}
+
 pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     let (status, Relocation { volume: name, from, to }) = (at.seen.status, job);
     if at.job.progress.step == Step::Release {
         return trim(at, name);
     }
+    let failed = || at.end(End::Failed).with(unban(at, job));
     let Some(volume) = at.state().cib.volume(name).filter(|v| v.replicas.contains(to)) else {
         let why = format!("somebody has removed the new replica of {name}");
-        return Next::Go(at.end(End::Failed).because(Refusal::new(Code::Cancelled, why)));
+        return Next::Go(failed().because(Refusal::new(Code::Cancelled, why)));
     };
-    if at.job.progress.step == Step::Remove {
+    if at.job.progress.trouble.is_some() {
         // A step was refused. Both replicas stay.
         return Next::Go(without(at, volume, None, job, End::Failed));
     }
     let stays = volume.replicas.contains(from);
     let give_up = |trouble: Refusal| {
-        let last = if stays { undo(at, volume, job) } else { at.end(End::Failed) };
+        let last = if stays { undo(at, volume, job) } else { failed() };
         Next::Go(last.because(trouble))
     };
     if let Some(trouble) = at.cancelled().or_else(|| refusal_of(status, volume, to, stays)) {
         return give_up(trouble);
+    }
+    if let Some(step) = give_back(at, job) {
+        return step.map_or_else(give_up, Next::Go);
     }
     // This begins the step again, so the time below counts from the loss of the new replica.
     if stays && let Some(step) = change_distance(at, volume, job) {
@@ -323,7 +340,7 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
         let trouble = Refusal::new(Code::Unavailable, why).remedy(remedy);
         return Next::Go(without(at, volume, None, job, End::Failed).because(trouble));
     }
-    if stays && changes_server(status, name, &from.node) {
+    if stays && (changes_server(status, name, &from.node) || is_about_to_serve(at, job)) {
         return Next::Wait;
     }
     if !stays || !(is_primary(status, name, &from.node) || is_user(status, volume, &from.node)) {
@@ -331,16 +348,7 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
         if at.job.progress.step == Step::Move && !at.seen.idle && at.age_ms() <= LEAVE_MS {
             return Next::Wait;
         }
-        let said = format!("the replica of {name} has moved from {} to {}", from.node, to.node);
-        let done = without(at, volume, Some(from), job, End::Finished).saying(said);
-        let behind = companions(&at.state().cib, name).filter(|other| !other.is_on(&to.node));
-        return Next::Go(behind.fold(done, |done, Volume { name: other, .. }| {
-            let (from, to) = (&from.node, &to.node);
-            done.saying(format!(
-                "warning: its service cannot run on {to} without {other}: \
-                 crm volume move {other} {from} {to}"
-            ))
-        }));
+        return Next::Go(finish(at, volume, job));
     }
     let in_use =
         Refusal::new(Code::InUse, format!("{name} is in use on {}", from.node)).about(name);
@@ -350,18 +358,5 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
         (None, Step::Copy) => Next::Go(at.to(Step::Move)),
         _ if at.age_ms() <= LEAVE_MS => Next::Wait,
         _ => give_up(in_use),
-    }
-}
-
-/// Returns the step that moves a resource off the node of the replica that leaves.
-fn move_away(at: At<'_>, resource: &str) -> Result<Advance, Refusal> {
-    let wish = moves::Wish { resource, node: None, keep: true };
-    match moves::open(at.seen.status, at.asker(), wish, false) {
-        Ok(opening) => Ok(at.to(Step::Move).with(opening.changes)),
-        // This command has no `force`.
-        Err(no) if no.code == Code::WouldStop => {
-            Err(no.remedy("stop that first, or give its volumes the same nodes"))
-        }
-        Err(refusal) => Err(refusal),
     }
 }

@@ -2,22 +2,24 @@
 //! snapshot.
 //!
 //! A rollback overwrites nothing. One entry of the log replaces the volume by a new one of the same
-//! name, and turns its old disks into a snapshot. So it is either done or not.
+//! name, and turns its old disks into a snapshot. So it is either done or not. If no node
+//! can then make a disk of the snapshot, a second such entry brings the former data back.
 
 use super::definition::{acceptance, with_volume};
+use super::distance::is_alive;
 use super::unmanaged;
 use crate::barred::{needed_to_serve, needed_to_start, rank_as_source, runner};
 use crate::drafts::receiving;
 use crate::named;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on, hold};
-use crate::status::replicas::{self, Condition, condition};
-use crate::storage::placing::room;
+use crate::status::replicas::{self, Condition, condition, is_majority};
+use crate::storage::placing::{pool_problem, room};
 use crate::storage::snapshots::{Occasion, beside, dated, find, number};
 use crm_core::cib::{Cib, Replica, Volume, VolumeOptions};
 use crm_core::operation::{End, Held, JobId, Service, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
-use crm_core::storage::{Cause, PoolDisk, Snapshot, StorageEntry};
+use crm_core::storage::{Cause, Made, PoolDisk, Snapshot, StorageEntry};
 use crm_core::store::{Command, Edit, State, plain_name};
 use std::collections::BTreeSet;
 
@@ -87,6 +89,18 @@ pub(super) fn clone(
     Ok(Opening { task, step: Step::Attach, changes })
 }
 
+/// Refuses if a volume has no majority without the replicas whose pools can make no new disks.
+fn keeps_majority(status: &StatusReply, volume: &Volume) -> Result<(), Refusal> {
+    let problem = |on: &Replica| pool_problem(&status.state, on);
+    let usable = volume.near().filter(|on| is_alive(status, &on.node) && problem(on).is_none());
+    let is_enough = is_majority(usable.count(), volume.near().count());
+    let failed = volume.near().find_map(|on| Some((&on.node, problem(on)?)));
+    failed.filter(|_| !is_enough).map_or(Ok(()), |(node, why)| {
+        let why = format!("{} would have no majority without {node}: {why}", volume.name);
+        Err(Refusal::new(Code::NoPlace, why).about(&volume.name).remedy("crm pool status"))
+    })
+}
+
 /// Returns the volume that takes the place of `old`. A replica without a copy gets a blank disk.
 fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<Volume, Refusal> {
     let (state, name) = (&status.state, &old.name);
@@ -108,6 +122,7 @@ fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<
         let remedy = format!("crm volume remove-replica {name} {node}");
         return Err(Refusal::new(Code::Unavailable, why).about(name).about(node).remedy(remedy));
     }
+    keeps_majority(status, old)?;
     let mut new = Volume {
         size_bytes: snapshot.size_bytes,
         small_sectors: snapshot.small_sectors,
@@ -241,8 +256,14 @@ pub(super) fn open(
 }
 
 /// Returns how the name of the snapshot begins that has the data from before this rollback.
-pub(super) fn before(job: JobId) -> String {
+fn before(job: JobId) -> String {
     format!("before-rollback-{job}")
+}
+
+/// Returns the snapshot that has the data of a volume from before this rollback.
+pub(super) fn replaced_by<'a>(state: &'a State, job: JobId, name: &str) -> Option<&'a Snapshot> {
+    let word = format!("{}-", before(job));
+    state.own_snapshots(name).into_iter().rfind(|one| one.name.starts_with(&word))
 }
 
 /// Returns the changes that replace the volume, and the key of the snapshot of its present data.
@@ -289,17 +310,66 @@ fn can_go_on(status: &StatusReply, name: &str) -> bool {
         && acceptance(status, &rest) == Ok(true)
 }
 
+/// Returns why no node will make a disk with the data of the snapshot. Nothing can have been
+/// written to such a volume.
+fn lacks_source(status: &StatusReply, name: &str) -> Option<Refusal> {
+    let state = &status.state;
+    let recorded = state.up_to_date(name);
+    let sources = state.cib.volume(name)?.near().filter(|on| recorded.contains(&on.node));
+    let hindrance = |Replica { node, disk }: &Replica| {
+        let disk = state.storage.disk(node, disk).filter(|it| !matches!(it.made, Made::For(_)))?;
+        match is_alive(status, node) {
+            true => Some(format!("{node}: {}", disk.trouble.as_ref()?)),
+            false => Some(format!("{node} is not online")),
+        }
+    };
+    let all = sources.map(hindrance).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())?;
+    let why = format!("no copy of the snapshot can be used: {}", all.join("; "));
+    Some(Refusal::new(Code::Disk, why).about(name).remedy("crm pool status"))
+}
+
+/// Returns the step that gives a volume its former data again, if the rollback cannot go on.
+fn take_back(at: At<'_>, name: &str) -> Option<Advance> {
+    let state = at.state();
+    let trouble =
+        lacks_source(at.seen.status, name).filter(|_| at.job.progress.trouble.is_none())?;
+    let former = replaced_by(state, at.job.id, name)?;
+    // If those disks are out of reach too, the job waits for whichever come back first.
+    let new = successor(at.seen.status, state.cib.volume(name)?, former).ok()?;
+    room(state, &with_volume(&state.cib, new)).ok()?;
+    let (changes, _) = swap(at, name, &former.key()).ok()?;
+    let step = at.to(Step::Attach).with(changes).because(trouble);
+    Some(step.saying(format!("{name} goes back to its former data")))
+}
+
+/// Returns the step after the nodes have made and accepted the new disks.
+fn attached(at: At<'_>, name: &str) -> Option<Advance> {
+    let status = at.seen.status;
+    let volume = named::volume(&at.state().cib, name);
+    let accepted = lacks_source(status, name).map_or(volume, Err);
+    Some(match accepted.and_then(|volume| acceptance(status, volume)) {
+        Ok(true) => at.to(Step::Start),
+        Err(trouble) if can_go_on(status, name) => {
+            at.to(Step::Start).saying(format!("a replica is missing: {}", trouble.why))
+        }
+        _ if at.age_ms() <= ATTACH_MS => return None,
+        Ok(false) => at.to(Step::Start).saying("some nodes have not answered yet"),
+        Err(trouble) => at.end(End::Failed).because(trouble),
+    })
+}
+
 pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
     let (status, cib) = (at.seen.status, &at.state().cib);
     let primitives = Vec::from_iter(held.iter().flat_map(|h| named::primitives(cib, &h.resource)));
     // A replica that is stopped has an unknown condition.
     let has_data = || {
         let whole = |node: &String| match condition(status, name, node) {
-            Condition::Unknown => !held.is_empty(),
+            Condition::Unknown => !held.is_empty() && is_alive(status, node),
             known => known == Condition::UpToDate,
         };
         at.state().up_to_date(name).iter().any(whole)
     };
+    let is_in_reach = || at.state().up_to_date(name).iter().any(|node| is_alive(status, node));
     Next::Go(match at.job.progress.step {
         Step::Stop => {
             let stopped = at.cancelled().map_or_else(|| at.stopped(&primitives), Err);
@@ -322,26 +392,20 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
             }
         }
         Step::Attach => {
-            let accepted = named::volume(cib, name).and_then(|volume| acceptance(status, volume));
-            match accepted {
-                Ok(true) => at.to(Step::Start),
-                Err(trouble) if can_go_on(status, name) => {
-                    at.to(Step::Start).saying(format!("a replica is missing: {}", trouble.why))
-                }
-                _ if at.age_ms() <= ATTACH_MS => return Next::Wait,
-                Ok(false) => at.to(Step::Start).saying("some nodes have not answered yet"),
-                Err(trouble) => at.end(End::Failed).because(trouble),
-            }
-            .with(at.release(held))
+            let go_on = || attached(at, name).map(|step| step.with(at.release(held)));
+            return take_back(at, name).or_else(go_on).map_or(Next::Wait, Next::Go);
         }
-        // The change of the volume was refused.
+        // The way back was refused.
+        Step::Remove => at.end(End::Failed).with(at.release(held)),
+        // The change of the volume was refused, or taken back.
         _ if at.job.progress.trouble.is_some() => at.end(End::Undone).with(at.release(held)),
         _ if !at.seen.idle && at.age_ms() <= ATTACH_MS => return Next::Wait,
         _ if has_data() => {
             let done = at.end(End::Finished).saying(format!("{name} has the data of {key}"));
             late_start(at.state(), name).into_iter().fold(done, Advance::saying)
         }
-        _ if at.age_ms() <= ATTACH_MS => return Next::Wait,
+        // An open job would stand in the way of another rollback.
+        _ if at.age_ms() <= ATTACH_MS && is_in_reach() => return Next::Wait,
         _ => {
             let why = format!("no replica of {name} has come up with the data of {key} yet");
             let remedy = format!("crm volume status {name}");

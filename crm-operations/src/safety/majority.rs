@@ -90,9 +90,8 @@ impl<'s> Replicas<'s> {
         nodes.iter().max_by_key(rank).map(|own| group(own)).unwrap_or_default()
     }
 
-    /// Checks whether these are enough. Only three or more replicas need a majority, and stopped
-    /// ones count among those that it is of.
+    /// Checks whether these are enough. Stopped replicas count among those that a majority is of.
     pub(super) const fn is_majority(&self, nodes: &[&str]) -> bool {
-        self.count < 3 || nodes.len() > self.count / 2
+        replicas::is_majority(nodes.len(), self.count)
     }
 }

@@ -19,6 +19,11 @@ pub fn up_to_date(status: &StatusReply, volume: &str, node: &str) -> bool {
     recorded && of(status, volume, node).is_none_or(good)
 }
 
+/// Returns whether so many of the near replicas are enough. Only three or more need a majority.
+pub(crate) const fn is_majority(present: usize, all: usize) -> bool {
+    all < 3 || present * 2 > all
+}
+
 /// What the status says of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {

@@ -115,6 +115,12 @@ fn too_few(
     Refusal::new(Code::NoPlace, lines.join("\n")).about(name).remedy(remedy)
 }
 
+/// Returns why a node cannot use the pool in which a replica has its disk.
+pub(crate) fn pool_problem(state: &State, Replica { node, disk }: &Replica) -> Option<String> {
+    let (pool, _) = pool_of(&state.cib.pools, node, disk)?;
+    state.pool_report(&pool.name, node)?.problem
+}
+
 /// Refuses a configuration whose new or larger disks do not fit into their pools.
 pub(crate) fn room(state: &State, cib: &Cib) -> Result<(), Refusal> {
     let mut more = BTreeMap::new();
@@ -130,10 +136,11 @@ pub(crate) fn room(state: &State, cib: &Cib) -> Result<(), Refusal> {
                 let remedy = "`crm undo VERSION` brings a deleted volume back with its newest data; or use `crm snapshot clone`; `@POOL` in its place gives a blank disk";
                 return Err(Refusal::new(Code::Invalid, why).remedy(remedy));
             }
-            // A rollback must not wait for a dead node, which makes its disk when it returns. A
-            // resize must: the volume grows only when all its disks have.
+            // A rollback must not wait for a dead node or pool, which makes its disk when it
+            // returns. A resize must: the volume grows only when all its disks have.
             let replaced = state.cib.volume(&volume.name).is_some_and(|v| v.day0 != volume.day0);
-            if replaced && state.pool_report(&pool.name, node).is_none() {
+            if replaced && state.pool_report(&pool.name, node).is_none_or(|it| it.problem.is_some())
+            {
                 continue;
             }
             let known = state.storage.disk(node, disk).filter(|d| d.purpose != Purpose::Doomed);

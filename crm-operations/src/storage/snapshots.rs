@@ -1,5 +1,6 @@
 //! Plans snapshots, and the volumes that start from one.
 
+use super::placing::pool_problem;
 use crate::named;
 use crate::status::replicas;
 use crm_core::cib::{Replica, Volume, pool_of};
@@ -245,10 +246,17 @@ pub(crate) fn beside(
         let why = format!("no node with a copy of {key} is online");
         return Err(Refusal::new(Code::Unavailable, why).remedy(format!("start {nodes}")));
     }
+    let problems = all.iter().filter_map(|on| Some((&on.node, pool_problem(state, on)?)));
+    let problems = Vec::from_iter(problems.map(|(node, why)| format!("{node}: {why}")));
+    all.retain(|on| pool_problem(state, on).is_none());
+    if all.is_empty() {
+        let why = format!("no pool with a copy of {key} can be used: {}", problems.join("; "));
+        return Err(Refusal::new(Code::NoPlace, why).remedy("crm pool status"));
+    }
     all.retain(|Replica { node, disk }| {
         let pool = pool_of(&state.cib.pools, node, disk);
         let report = pool.and_then(|(pool, _)| state.pool_report(&pool.name, node));
-        report.is_none_or(|report| report.snapshots || report.problem.is_some())
+        report.is_none_or(|report| report.snapshots)
     });
     if all.is_empty() {
         let why = format!("{key} is in a pool without snapshots, which cannot make a disk of it");

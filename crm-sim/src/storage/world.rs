@@ -282,6 +282,12 @@ impl World {
             Task::MoveReplica(_) | Task::Evacuate { .. } | Task::Arrange(_) => {
                 self.check_copies(&before)
             }
+            // A rollback that has no source is taken back.
+            Task::RollBack { volume, .. } if job.progress.step == Step::Attach => {
+                let word = format!("{volume}@before-rollback-{}-", job.id);
+                let former = self.state().storage.snapshots.keys().find(|k| k.starts_with(&word));
+                self.check_start(&before, volume, former.unwrap_or(&word))
+            }
             Task::RollBack { volume, snapshot, .. } => self.check_start(&before, volume, snapshot),
             _ => Ok(()),
         }

@@ -1,0 +1,127 @@
+"""A node or a pool fails during the last steps of a move or a rollback, which take a moment."""
+from collections.abc import Callable
+
+from kit import status as st
+from kit.cluster import device
+from kit.host import now, since, until, within
+
+from .case import case
+from .divergence import write
+from .owner import Owner, need, need_data, scribble_line
+from .stopped_peers import need_promotion
+
+
+def catch(o: Owner, what: str, holds: Callable[[st.Json], object]) -> None:
+    """Asks without a pause, because the moment is short."""
+    began = now()
+    while not holds(o.status()):
+        if since(began) > 60:
+            raise TimeoutError(what)
+
+
+@case("own")
+def primary_dies_when_the_copy_is_full(o: Owner) -> None:
+    """The old replica takes over while the step that removes it waits for the dead node."""
+    o.home = "gamma"
+    o.filled("r0")
+    o.manage("r0")
+    data = write(o, "r0", "alpha")
+    # The same data again and again, so that the takeover needs a resync.
+    o.must(f"dd if={device('r0')} of=/run/block bs=4096 count=1 iflag=direct status=none")
+    o.machines.spawn("alpha", f"while dd if=/run/block of={device('r0')} oflag=direct"
+                              " conv=fsync,notrunc,nocreat status=none; do :; done")
+    o.must("crm configure property resync-rate=8MiB && crm --detach volume move r0 beta gamma")
+    catch(o, "the full copy", lambda status: "gamma" in st.in_sync(status, "r0"))
+    o.machines.off("alpha")
+    until("the loss", lambda: "alpha" not in st.in_sync(o.status(), "r0"))
+    within(5, lambda: not st.open_jobs(o.status()))
+    o.regain("alpha")
+    need(within(60, lambda: not st.open_jobs(o.status())), "the move does not end")
+    o.need_copies("r0", data)
+
+
+def begin_handover(o: Owner, more: str = "") -> None:
+    """The only replica moves from alpha to gamma. Its service takes 4 s to stop."""
+    o.filled("r0", nodes=("alpha",))
+    o.must("crm --wait configure", text=f"""
+        primitive r0-disk ocf:crm:volume params volume=r0
+        ms r0-disks r0-disk meta master-max=1 clone-max=1
+        primitive slow ocf:heartbeat:Delay params startdelay=0 stopdelay=4 mondelay=0
+        colocation slow-with-r0 inf: slow r0-disks:Master
+        order slow-after-r0 Mandatory: r0-disks:promote slow:start
+        {more}
+        commit
+        """)
+    until("the service", lambda: runs_on_alpha(o, "slow"))
+    o.must("crm --detach volume move r0 alpha gamma")
+    catch(o, "the hand-over", lambda status: any(
+        job["progress"]["step"] == "move" for job in st.open_jobs(status)))
+
+
+def runs_on_alpha(o: Owner, resource: str) -> bool:
+    return o.cluster.works("alpha", f"crm status | grep '{resource}.*Started alpha'")
+
+
+@case("own")
+def new_node_is_drained_in_the_handover(o: Owner) -> None:
+    """The service goes back to the old node. Later the move ends."""
+    begin_handover(o)
+    o.must("crm node standby gamma --force")
+    within(20, lambda: not runs_on_alpha(o, "slow"))
+    need(within(20, lambda: runs_on_alpha(o, "slow")), "the ban keeps the service down")
+    data = write(o, "r0", "alpha")
+    o.must("crm node online gamma")
+    need(within(60, lambda: set(o.replicas("r0")) == {"gamma"}), "the move does not end")
+    need_promotion(o, "gamma", data)
+
+
+@case("own")
+def service_cannot_start_on_the_new_node(o: Owner) -> None:
+    """That node lacks one of its directories. The move is undone."""
+    o.must("mkdir /run/only-here")
+    begin_handover(o, """
+        primitive app ocf:heartbeat:Dummy params state=/run/only-here/state
+        colocation app-with-r0 inf: app r0-disks:Master
+        order app-after-r0 Mandatory: r0-disks:promote app:start
+        """)
+    need(within(60, lambda: not st.open_jobs(o.status())), "the move does not end")
+    need(within(20, lambda: runs_on_alpha(o, "app")), "the service stays down")
+    need(set(o.replicas("r0")) == {"alpha"}, "the new replica stays")
+
+
+@case("own", only="directory")
+def only_copy_of_a_snapshot_fails_in_the_rollback(o: Owner) -> None:
+    """The volume gets its former data again, and its service goes on."""
+    o.filled("r0")
+    o.manage("r0")
+    o.must("crm node standby alpha --wait")
+    o.snapshot("r0")
+    o.must("crm node online alpha")
+    until("the return", lambda: "alpha" in st.in_sync(o.status(), "r0"))
+    o.insist("crm resource move r0-disks alpha")
+    need(set(o.copies("r0@s")) == {"beta"}, "the snapshot has other copies")
+    # The pool fails after the guards have run, while this service stops.
+    o.must("crm --wait configure", text="""
+        primitive slow ocf:heartbeat:Delay params startdelay=0 stopdelay=1 mondelay=0
+        colocation slow-with-r0 inf: slow r0-disks:Master
+        order slow-after-r0 Mandatory: r0-disks:promote slow:start
+        commit
+        """)
+    data = write(o, "r0", "alpha")
+    o.must("crm --detach snapshot rollback r0@s --yes")
+    o.must("xfs_io -x -c shutdown /data", "beta")
+    need(within(30, lambda: not st.open_jobs(o.status())), "the rollback waits for the pool")
+    need_promotion(o, "alpha", data)
+
+
+@case("own", only="directory")
+def rollback_beside_a_dead_pool(o: Owner) -> None:
+    """The other node has the snapshot too."""
+    data = o.filled("r0")
+    o.snapshot("r0")
+    o.using("r0", scribble_line("r0"))
+    o.must("xfs_io -x -c shutdown /data", "beta")
+    until("the report", lambda: "cannot use" in o.do("crm pool status main").text)
+    said = o.do("crm snapshot rollback r0@s --yes")
+    need(not said.code, f"no rollback: {said.text}")
+    need_data(o.read("r0"), data, "the volume")
