@@ -2,7 +2,7 @@
 
 use super::records::{
     Build, Certificate, Checkpoint, DataRecords, Decision, Disarmed, FenceRequest, Member,
-    Recovered,
+    Precondition, Recovered,
 };
 use crate::cib::{Cib, Volume};
 use crate::fencing::Record;
@@ -300,7 +300,7 @@ pub enum Command {
     /// Applies these commands as one: all of them, or none. At most one changes the configuration.
     All(Vec<Self>),
     /// Changes nothing, and is stale unless this holds. [`Self::All`] checks it first.
-    Require(super::Precondition),
+    Require(Precondition),
     /// Applies these commands in their order, each by itself. All must be reports
     /// ([`Self::is_report`]). One entry for many of them saves their syncs and round trips.
     Reports(Vec<Self>),

@@ -52,10 +52,10 @@ pub use leases::LEVEL_OF_SHARING;
 pub use level::{LEVEL, LEVEL_OF_REPORTS};
 pub use member_removal::NotRemoved;
 pub use members::forget_node;
-pub use precondition::Precondition;
 pub use records::{
     Build, Certificate, Checkpoint, DataRecords, Decision, Departed, Disarmed, FenceRequest,
-    Fencing, Jobs, Member, MemberRole, Recovered, Replicas, Retired, SecretVersion, Trial,
+    Fencing, Jobs, Member, MemberRole, Precondition, Recovered, Replicas, Retired, SecretVersion,
+    Trial,
 };
 pub use reporting::{INCIDENTS_KEPT, LEVEL_OF_REPORTING};
 pub use secrets::LEVEL_OF_SECRETS;

@@ -4,27 +4,13 @@
 //! failover may happen in that time. So the entry says what the guards have seen, and the log drops
 //! it if that no longer holds.
 
+use super::records::Precondition;
 use super::replica_reports::report;
 use super::state::State;
 use crate::cib::Volume;
 use crate::storage::Made;
 use crate::volume_status::DiskState;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-/// The state of a volume's replicas that a change needs, by node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Precondition {
-    volume: String,
-    /// These are in the in-sync record.
-    recorded: BTreeSet<String>,
-    /// These report an up-to-date disk. The record also names the target of a resync after a crash.
-    whole: BTreeSet<String>,
-    /// These are given up, and nothing uses them.
-    unused: BTreeSet<String>,
-    /// These are given up and in the record, but their pools have not made their disks.
-    unmade: BTreeSet<String>,
-}
 
 impl State {
     /// Returns what a change relies on that gives up the replicas on the `leaving` nodes now.

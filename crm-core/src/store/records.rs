@@ -11,6 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
+/// The state of a volume's replicas that a change needs, by node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Precondition {
+    pub(super) volume: String,
+    /// These are in the in-sync record.
+    pub(super) recorded: BTreeSet<String>,
+    /// These report an up-to-date disk. The record also names the target of a resync after a crash.
+    pub(super) whole: BTreeSet<String>,
+    /// These are given up, and nothing uses them.
+    pub(super) unused: BTreeSet<String>,
+    /// These are given up and in the record, but their pools have not made their disks.
+    pub(super) unmade: BTreeSet<String>,
+}
+
 /// The role of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -86,7 +86,7 @@ pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<C
     };
     let facts = &mut Facts { catalog: facts.catalog, inspect, force: facts.force };
     let entry = wished(state, command, facts, &mut consent);
-    consent.verdict(entry).map(|entry| preconditions::added(state, entry))
+    preconditions::added(state, consent.verdict(entry)?, facts.inspect)
 }
 
 fn wished(

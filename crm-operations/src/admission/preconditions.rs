@@ -1,13 +1,18 @@
-//! Ties a change that gives up a copy to the state in which its guards have judged it.
+//! Makes sure that the copies on which a change counts are there when it gives up another one.
+//!
+//! A node that has died counts as online for some seconds, and its last report stays. So one of
+//! those nodes has to answer now. And the entry holds only while the replicas do not get worse.
 
-use crm_core::cib::{Cib, Replica, Volume};
-use crm_core::store::{Command, State};
+use super::Inspect;
+use crm_core::cib::{Replica, Volume};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::NoReport;
+use crm_core::store::{Command, Decision, State};
 use std::collections::BTreeSet;
 use std::slice::from_ref;
 
 /// Returns the nodes whose replica leaves a volume, or becomes far.
-fn leaving(old: &Volume, cib: &Cib) -> BTreeSet<String> {
-    let new = cib.volume(&old.name).filter(|new| new.day0 == old.day0);
+fn leaving(old: &Volume, new: Option<&Volume>) -> BTreeSet<String> {
     let stays = |had: &Replica| {
         let is_as_near = |new: &Volume| old.far.contains(&had.node) || !new.far.contains(&had.node);
         new.is_some_and(|new| new.replicas.contains(had) && is_as_near(new))
@@ -15,27 +20,83 @@ fn leaving(old: &Volume, cib: &Cib) -> BTreeSet<String> {
     old.replicas.iter().filter(|had| !stays(had)).map(|had| had.node.clone()).collect()
 }
 
-/// Returns the entry with a precondition for each volume of which it gives up a copy.
-pub(super) fn added(state: &State, entry: Command) -> Command {
-    if !state.has_ids() {
-        return entry;
-    }
-    let parts = if let Command::All(all) = &entry { all.as_slice() } else { from_ref(&entry) };
-    let cib = state.cib_after(&entry);
-    let needed = state.cib.volumes.iter().filter_map(|old| {
-        let mut nodes = cib.as_ref().map(|cib| leaving(old, cib)).unwrap_or_default();
-        nodes.extend(parts.iter().filter_map(|part| match part {
-            Command::DecideReplica { volume, node, .. } if *volume == old.name => {
-                Some(node.clone())
+/// Returns the nodes whose data an entry lets others overwrite.
+fn overwritten(entry: &Command, name: &str) -> BTreeSet<String> {
+    let parts = if let Command::All(all) = entry { all.as_slice() } else { from_ref(entry) };
+    let node = |part: &Command| match part {
+        Command::DecideReplica { volume, node, decision: Decision::GiveUp | Decision::Take }
+            if volume == name =>
+        {
+            Some(node.clone())
+        }
+        _ => None,
+    };
+    parts.iter().filter_map(node).collect()
+}
+
+/// Refuses to give up a good copy on the `lost` nodes if no other one can be read now.
+fn keep_one_in_reach(
+    state: &State,
+    [old, new]: [&Volume; 2],
+    lost: &BTreeSet<String>,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let name = &old.name;
+    let recorded = state.up_to_date(name);
+    let mut trouble = None;
+    for on in new.near().filter(|on| recorded.contains(&on.node)) {
+        let is_new = !old.replicas.contains(on);
+        if lost.contains(&on.node) && !is_new {
+            continue;
+        }
+        let code = match inspect(on) {
+            // Only another path of the same disk has the data.
+            Ok(disk) if is_new && disk.replica.is_none() => continue,
+            Err(_) if is_new => continue,
+            Err(NoReport::Silent(_)) => Code::Unavailable,
+            Err(NoReport::Unreadable(_)) if state.storage.disk(&on.node, &on.disk).is_some() => {
+                Code::DataLoss
             }
-            _ => None,
-        }));
-        (!nodes.is_empty()).then(|| Command::Require(state.precondition(old, nodes)))
-    });
-    let needed = Vec::from_iter(needed);
-    match entry {
+            // Outside the pools, a replica may run on a disk whose path has changed.
+            Ok(_) | Err(NoReport::Unreadable(_)) => return Ok(()),
+        };
+        trouble = Some((code, &on.node));
+    }
+    let Some((code, other)) = trouble else { return Ok(()) };
+    let mut good = old.near().filter(|on| lost.contains(&on.node) && state.has_good_copy(old, on));
+    good.find(|on| inspect(on).is_ok()).map_or(Ok(()), |Replica { node, .. }| {
+        let why = format!(
+            "nothing was changed: the disk of {name} on {other} does not answer, so {node} may have the only good copy"
+        );
+        let remedy = format!("try again when {other} is back: crm volume status {name}");
+        Err(Refusal::new(code, why).about(name).about(node).remedy(remedy))
+    })
+}
+
+/// Returns the entry with a precondition for each volume of which it gives up a copy.
+pub(super) fn added(
+    state: &State,
+    entry: Command,
+    inspect: Inspect<'_>,
+) -> Result<Command, Refusal> {
+    if !state.has_ids() {
+        return Ok(entry);
+    }
+    let cib = state.cib_after(&entry);
+    let mut needed = Vec::new();
+    for old in &state.cib.volumes {
+        let new = cib.as_ref().map_or(Some(old), |cib| cib.volume(&old.name));
+        let new = new.filter(|new| new.day0 == old.day0);
+        let lost = &leaving(old, new) | &overwritten(&entry, &old.name);
+        if lost.is_empty() {
+            continue;
+        }
+        new.map_or(Ok(()), |new| keep_one_in_reach(state, [old, new], &lost, inspect))?;
+        needed.push(Command::Require(state.precondition(old, lost)));
+    }
+    Ok(match entry {
         _ if needed.is_empty() => entry,
         Command::All(all) => Command::All([all, needed].concat()),
         _ => Command::All([vec![entry], needed].concat()),
-    }
+    })
 }
