@@ -2,8 +2,8 @@
 //! snapshot.
 //!
 //! A rollback overwrites nothing. One entry of the log replaces the volume by a new one of the same
-//! name, and turns its old disks into a snapshot. So it is either done or not. If no node
-//! can then make a disk of the snapshot, a second such entry brings the former data back.
+//! name, and turns its old disks into a snapshot. So it is either done or not. If no disk with
+//! the snapshot's data then comes up, a second such entry brings the former data back.
 
 use super::definition::{acceptance, with_volume};
 use super::distance::is_alive;
@@ -11,7 +11,7 @@ use super::unmanaged;
 use crate::barred::{needed_to_serve, needed_to_start, rank_as_source, runner};
 use crate::drafts::receiving;
 use crate::named;
-use crate::record::{Advance, Asker, At, Next, Opening, active_on, hold};
+use crate::record::{Advance, Asker, At, Next, Opening, active_on, hold, is_stopped, role};
 use crate::status::replicas::{self, Condition, condition, is_majority};
 use crate::storage::placing::{pool_problem, room};
 use crate::storage::snapshots::{Occasion, beside, dated, find, number};
@@ -267,7 +267,13 @@ pub(super) fn replaced_by<'a>(state: &'a State, job: JobId, name: &str) -> Optio
 }
 
 /// Returns the changes that replace the volume, and the key of the snapshot of its present data.
-fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<String>), Refusal> {
+/// The name of that one begins with `word`.
+fn swap(
+    at: At<'_>,
+    name: &str,
+    key: &str,
+    word: &str,
+) -> Result<(Vec<Command>, Option<String>), Refusal> {
     let (status, state, now_ms) = (at.seen.status, at.state(), at.seen.now_ms);
     let old = named::volume(&state.cib, name)?;
     unused(status, old)?;
@@ -276,7 +282,7 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
     let without = worse_sources(status, snapshot, &new)?;
     let mut changes =
         vec![at.commit(with_volume(&state.cib, new), "rolled back"), origin(name, key, without)];
-    let label = dated(&before(at.job.id), now_ms);
+    let label = dated(word, now_ms);
     let cause = Cause::Rollback;
     // Nobody has given up what a stream replaces. Its client deletes that, if it has nothing new.
     let keep_ms = receiving(state, name).is_none().then_some(UNDO_MS);
@@ -299,63 +305,86 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
     Ok((changes, key))
 }
 
-/// Returns whether the volume can start without the replicas whose pools cannot make their disks.
+/// Returns why a pool cannot make the disk of a replica, or has failed since.
+fn disk_problem(state: &State, on: &Replica) -> Option<String> {
+    let disk = state.storage.disk(&on.node, &on.disk);
+    disk.and_then(|disk| disk.trouble.clone()).or_else(|| pool_problem(state, on))
+}
+
+/// Returns whether the volume can start without the replicas whose pools have a problem.
 fn can_go_on(status: &StatusReply, name: &str) -> bool {
     let state = &status.state;
     let Some(mut rest) = state.cib.volume(name).cloned() else { return false };
-    rest.replicas
-        .retain(|r| state.storage.disk(&r.node, &r.disk).is_none_or(|d| d.trouble.is_none()));
+    rest.replicas.retain(|on| disk_problem(state, on).is_none());
     let good = state.up_to_date(name);
     replicas::living(status, &rest).iter().any(|node| good.contains(*node))
         && acceptance(status, &rest) == Ok(true)
 }
 
-/// Returns why no node will make a disk with the data of the snapshot. Nothing can have been
-/// written to such a volume.
-fn lacks_source(status: &StatusReply, name: &str) -> Option<Refusal> {
+/// Returns whether the node and the pool of an up-to-date replica work.
+fn is_in_reach(status: &StatusReply, name: &str) -> bool {
+    let state = &status.state;
+    let good = state.up_to_date(name);
+    let works = |on: &Replica| is_alive(status, &on.node) && pool_problem(state, on).is_none();
+    let mut all = state.cib.volume(name).into_iter().flat_map(Volume::near);
+    all.any(|on| good.contains(&on.node) && works(on))
+}
+
+/// Returns why the volume has no disk with the data of the snapshot, and will get none. It is
+/// `None` if something may have used such a disk.
+fn lacks_source(status: &StatusReply, name: &str, held: &[Held]) -> Option<Refusal> {
     let state = &status.state;
     let recorded = state.up_to_date(name);
-    let sources = state.cib.volume(name)?.near().filter(|on| recorded.contains(&on.node));
-    let hindrance = |Replica { node, disk }: &Replica| {
-        let disk = state.storage.disk(node, disk).filter(|it| !matches!(it.made, Made::For(_)))?;
-        match is_alive(status, node) {
-            true => Some(format!("{node}: {}", disk.trouble.as_ref()?)),
-            false => Some(format!("{node} is not online")),
-        }
+    let is_held =
+        !held.is_empty() && held.iter().all(|it| is_stopped(role(&state.cib, &it.resource)));
+    let hindrance = |on: &Replica| {
+        let node = &on.node;
+        let is_made = matches!(state.storage.disk(node, &on.disk)?.made, Made::For(_));
+        let why = match is_alive(status, node) {
+            true => format!("{node}: {}", disk_problem(state, on)?),
+            false => format!("{node} is not online"),
+        };
+        (is_held || !is_made).then_some(why)
     };
+    let sources = state.cib.volume(name)?.near().filter(|on| recorded.contains(&on.node));
     let all = sources.map(hindrance).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())?;
     let why = format!("no copy of the snapshot can be used: {}", all.join("; "));
     Some(Refusal::new(Code::Disk, why).about(name).remedy("crm pool status"))
 }
 
-/// Returns the step that gives a volume its former data again, if the rollback cannot go on.
+/// Returns the step that gives a volume its former data again. If those disks are out of reach too,
+/// there is none, and the job waits for whichever come back first.
 fn take_back(at: At<'_>, name: &str) -> Option<Advance> {
     let state = at.state();
-    let trouble =
-        lacks_source(at.seen.status, name).filter(|_| at.job.progress.trouble.is_none())?;
     let former = replaced_by(state, at.job.id, name)?;
-    // If those disks are out of reach too, the job waits for whichever come back first.
     let new = successor(at.seen.status, state.cib.volume(name)?, former).ok()?;
     room(state, &with_volume(&state.cib, new)).ok()?;
-    let (changes, _) = swap(at, name, &former.key()).ok()?;
-    let step = at.to(Step::Attach).with(changes).because(trouble);
-    Some(step.saying(format!("{name} goes back to its former data")))
+    let word = format!("failed-rollback-{}", at.job.id);
+    let (changes, _) = swap(at, name, &former.key(), &word).ok()?;
+    Some(at.to(Step::Attach).with(changes).saying(format!("{name} goes back to its former data")))
 }
 
-/// Returns the step after the nodes have made and accepted the new disks.
-fn attached(at: At<'_>, name: &str) -> Option<Advance> {
+/// Returns the step after the nodes have made and accepted the new disks, or cannot.
+fn attached(at: At<'_>, name: &str, held: &[Held]) -> Option<Advance> {
     let status = at.seen.status;
-    let volume = named::volume(&at.state().cib, name);
-    let accepted = lacks_source(status, name).map_or(volume, Err);
-    Some(match accepted.and_then(|volume| acceptance(status, volume)) {
+    let lack = lacks_source(status, name, held);
+    if let Some(trouble) = lack.clone().filter(|_| at.job.progress.trouble.is_none())
+        && let Some(step) = take_back(at, name)
+    {
+        return Some(step.because(trouble));
+    }
+    let volume = lack.map_or_else(|| named::volume(&at.state().cib, name), Err);
+    let step = match volume.and_then(|volume| acceptance(status, volume)) {
         Ok(true) => at.to(Step::Start),
-        Err(trouble) if can_go_on(status, name) => {
-            at.to(Step::Start).saying(format!("a replica is missing: {}", trouble.why))
+        missing if can_go_on(status, name) => {
+            let why = missing.err().map_or_else(|| "its pool has failed".to_owned(), |no| no.why);
+            at.to(Step::Start).saying(format!("a replica is missing: {why}"))
         }
         _ if at.age_ms() <= ATTACH_MS => return None,
         Ok(false) => at.to(Step::Start).saying("some nodes have not answered yet"),
         Err(trouble) => at.end(End::Failed).because(trouble),
-    })
+    };
+    Some(step.with(at.release(held)))
 }
 
 pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
@@ -369,11 +398,11 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
         };
         at.state().up_to_date(name).iter().any(whole)
     };
-    let is_in_reach = || at.state().up_to_date(name).iter().any(|node| is_alive(status, node));
     Next::Go(match at.job.progress.step {
         Step::Stop => {
             let stopped = at.cancelled().map_or_else(|| at.stopped(&primitives), Err);
-            match stopped.and_then(|stopped| stopped.then(|| swap(at, name, key)).transpose()) {
+            let replace = || swap(at, name, key, &before(at.job.id));
+            match stopped.and_then(|stopped| stopped.then(replace).transpose()) {
                 Ok(None) => return Next::Wait,
                 // The report of a replica may be a moment later than the stop of its resource.
                 Err(no)
@@ -391,10 +420,7 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
                 }
             }
         }
-        Step::Attach => {
-            let go_on = || attached(at, name).map(|step| step.with(at.release(held)));
-            return take_back(at, name).or_else(go_on).map_or(Next::Wait, Next::Go);
-        }
+        Step::Attach => return attached(at, name, held).map_or(Next::Wait, Next::Go),
         // The way back was refused.
         Step::Remove => at.end(End::Failed).with(at.release(held)),
         // The change of the volume was refused, or taken back.
@@ -405,7 +431,7 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
             late_start(at.state(), name).into_iter().fold(done, Advance::saying)
         }
         // An open job would stand in the way of another rollback.
-        _ if at.age_ms() <= ATTACH_MS && is_in_reach() => return Next::Wait,
+        _ if at.age_ms() <= ATTACH_MS && is_in_reach(status, name) => return Next::Wait,
         _ => {
             let why = format!("no replica of {name} has come up with the data of {key} yet");
             let remedy = format!("crm volume status {name}");

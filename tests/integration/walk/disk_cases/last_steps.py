@@ -7,7 +7,7 @@ from kit.host import now, since, until, within
 
 from .case import case
 from .divergence import write
-from .owner import Owner, need, need_data, scribble_line
+from .owner import Owner, need
 from .stopped_peers import need_promotion
 
 
@@ -77,8 +77,9 @@ def new_node_is_drained_in_the_handover(o: Owner) -> None:
 
 @case("own")
 def service_cannot_start_on_the_new_node(o: Owner) -> None:
-    """That node lacks one of its directories. The move is undone."""
+    """A file is in the way of its directory there. The move is undone."""
     o.must("mkdir /run/only-here")
+    o.must("touch /run/only-here", "gamma")
     begin_handover(o, """
         primitive app ocf:heartbeat:Dummy params state=/run/only-here/state
         colocation app-with-r0 inf: app r0-disks:Master
@@ -119,9 +120,56 @@ def rollback_beside_a_dead_pool(o: Owner) -> None:
     """The other node has the snapshot too."""
     data = o.filled("r0")
     o.snapshot("r0")
-    o.using("r0", scribble_line("r0"))
+    o.manage("r0")
+    write(o, "r0", "alpha")
     o.must("xfs_io -x -c shutdown /data", "beta")
     until("the report", lambda: "cannot use" in o.do("crm pool status main").text)
     said = o.do("crm snapshot rollback r0@s --yes")
     need(not said.code, f"no rollback: {said.text}")
-    need_data(o.read("r0"), data, "the volume")
+    need_promotion(o, "alpha", data)
+
+
+def fail_new_disk_of_beta(o: Owner) -> None:
+    """Rolls back, and lets the pool fail as soon as it has a new file."""
+    o.machines.spawn("beta", """
+        had=$(ls /data/main); touch /run/watches
+        while [ "$(ls /data/main)" = "$had" ]; do :; done
+        sleep 0.03; xfs_io -x -c shutdown /data""")
+    until("the watch", lambda: o.cluster.works("beta", "test -e /run/watches"))
+    o.must("crm --detach snapshot rollback r0@s --yes")
+    need(within(40, lambda: not st.open_jobs(o.status())), "the rollback waits for the pool")
+
+
+@case("own", only="directory")
+def one_of_two_new_disks_fails_in_the_rollback(o: Owner) -> None:
+    """The other one has the snapshot too."""
+    data = o.filled("r0")
+    o.snapshot("r0")
+    o.manage("r0")
+    write(o, "r0", "alpha")
+    fail_new_disk_of_beta(o)
+    need_promotion(o, "alpha", data)
+
+
+def give_up_just_after_a_death(o: Owner, line: str) -> None:
+    """For some seconds gamma counts as online, and its last report says that it has all data."""
+    data = o.filled("r0", nodes=("alpha", "gamma"))
+    o.machines.off("gamma")
+    need(o.do(line).code, "it is not refused")
+    until("the loss", lambda: not st.online(o.status(), "gamma"))
+    need("alpha" in o.good("r0", data), "the living replica is given up")
+
+
+@case("own")
+def replica_is_removed_just_after_the_death_of_the_other(o: Owner) -> None:
+    give_up_just_after_a_death(o, "crm volume remove-replica r0 alpha")
+
+
+@case("own")
+def replica_is_invalidated_just_after_the_death_of_the_other(o: Owner) -> None:
+    give_up_just_after_a_death(o, "crm volume invalidate r0")
+
+
+@case("own")
+def disk_is_replaced_just_after_the_death_of_the_other(o: Owner) -> None:
+    give_up_just_after_a_death(o, "crm volume replace r0 alpha --with alpha:@fast")
