@@ -83,7 +83,10 @@ impl Client {
         verdict.await.map_err(|error| Refusal::new(Code::Unavailable, error.to_string()))?
     }
 
-    async fn inspect(&self, Replica { node, disk }: Replica) -> Result<DiskReport, NoReport> {
+    pub(crate) async fn inspect(
+        &self,
+        Replica { node, disk }: Replica,
+    ) -> Result<DiskReport, NoReport> {
         self.on_disk(&node, DiskWork::Inspect { disk }).await.disk_report(&node)
     }
 

@@ -132,7 +132,7 @@ impl Client {
             _ => None,
         };
         let peers = || own.iter().flat_map(|own| &own.peers);
-        let status = self.status().await?;
+        let status = self.status_by_answers(name).await?;
         let apart = peers().any(|peer| peer.connection == Connection::StandAlone);
         may_discard(&status.state, name, node, apart)?;
         let target = peers().find(|peer| !apart && peer.connection == Connection::SyncSource);

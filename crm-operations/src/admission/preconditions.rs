@@ -6,7 +6,7 @@
 use super::Inspect;
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::NoReport;
+use crm_core::report::{FoundReplica, NoReport};
 use crm_core::store::{Command, Decision, State};
 use std::collections::BTreeSet;
 use std::slice::from_ref;
@@ -43,6 +43,9 @@ fn keep_one_in_reach(
 ) -> Result<(), Refusal> {
     let name = &old.name;
     let recorded = state.up_to_date(name);
+    let is_whole = |found: &FoundReplica| found.day0 == old.day0 && found.consistent;
+    let has_all =
+        |found: &FoundReplica| is_whole(found) && found.checkpoint >= state.checkpoint(name);
     let mut trouble = None;
     for on in new.near().filter(|on| recorded.contains(&on.node)) {
         let is_new = !old.replicas.contains(on);
@@ -51,7 +54,7 @@ fn keep_one_in_reach(
         }
         let code = match inspect(on) {
             // Only another path of the same disk has the data.
-            Ok(disk) if is_new && disk.replica.is_none() => continue,
+            Ok(disk) if is_new && !disk.replica.as_ref().is_some_and(has_all) => continue,
             Err(_) if is_new => continue,
             Err(NoReport::Silent(_)) => Code::Unavailable,
             Err(NoReport::Unreadable(_)) if state.storage.disk(&on.node, &on.disk).is_some() => {
@@ -63,8 +66,14 @@ fn keep_one_in_reach(
         trouble = Some((code, &on.node));
     }
     let Some((code, other)) = trouble else { return Ok(()) };
-    let mut good = old.near().filter(|on| lost.contains(&on.node) && state.has_good_copy(old, on));
-    good.find(|on| inspect(on).is_ok()).map_or(Ok(()), |Replica { node, .. }| {
+    // A stopped replica reports no disk, and an old one has its metadata in files.
+    let is_good = |on: &&Replica| {
+        inspect(on).is_ok_and(|disk| {
+            disk.replica.as_ref().map_or_else(|| state.has_good_copy(old, on), is_whole)
+        })
+    };
+    let mut going = old.near().filter(|on| lost.contains(&on.node) && recorded.contains(&on.node));
+    going.find(is_good).map_or(Ok(()), |Replica { node, .. }| {
         let why = format!(
             "nothing was changed: the disk of {name} on {other} does not answer, so {node} may have the only good copy"
         );

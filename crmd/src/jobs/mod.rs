@@ -9,7 +9,7 @@ pub(crate) use worker::program;
 use crate::change::{ATTEMPTS, Client, overtaken};
 use crm_core::operation::{Job, JobId, Operation, Step};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::StatusReply;
+use crm_core::report::{NoReport, StatusReply};
 use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, Outcome, State};
 use crm_operations::job::{self, Advance, Asker, Next, Seen};
 use crm_proto::local::{Reply, Request};
@@ -31,6 +31,25 @@ impl Client {
             _ => Err(Refusal::new(Code::Unavailable, "crmd is stopping")
                 .remedy("try again when it runs again")),
         }
+    }
+
+    /// Returns a status in which the node of a volume's replica is alive only if it answers for
+    /// that disk now. One that has just died still counts as alive for some seconds.
+    pub(crate) async fn status_by_answers(&self, volume: &str) -> Result<StatusReply, Refusal> {
+        let state = self.state();
+        let mut silent = Vec::new();
+        for on in state.cib.volume(volume).into_iter().flat_map(|volume| volume.near()) {
+            match self.inspect(on.clone()).await {
+                Ok(_) => {}
+                // Outside the pools, a replica may run on a disk whose path has changed.
+                Err(NoReport::Unreadable(_))
+                    if state.storage.disk(&on.node, &on.disk).is_none() => {}
+                Err(_) => silent.push(&on.node),
+            }
+        }
+        let mut status = Arc::unwrap_or_clone(self.status().await?);
+        status.nodes.iter_mut().for_each(|(node, line)| line.alive &= !silent.contains(&node));
+        Ok(status)
     }
 
     /// Carries out an operation, or begins its job.
@@ -163,8 +182,10 @@ async fn look(
         match next.await? {
             Next::Go(step) if leadership.me_leader => {
                 // The next job needs a status that has the changes of this one.
-                if client.advance(Arc::new(status.state.clone()), job, step).await? {
-                    return Ok(());
+                match client.advance(Arc::new(status.state.clone()), job, step).await {
+                    Ok(true) => return Ok(()),
+                    Ok(false) => {}
+                    Err(no) => tracing::debug!(job = job.id.0, why = no.why, "a job has to wait"),
                 }
             }
             Next::Work(work) if work.node == client.handle.name() => {

@@ -224,6 +224,16 @@ impl Keeper {
         }
     }
 
+    /// Returns what this node reports before it begins the task of a disk. A spare one goes only
+    /// beside copies that answer now.
+    async fn claim(&self, disk: &PoolDisk) -> Result<Stage, Failure> {
+        if disk.spare_beside.is_none() {
+            return Ok(Stage::Claimed);
+        }
+        let status = self.client.status_by_answers(&disk.volume).await.map_err(|_| Failure::Log)?;
+        Ok(kept::claim(&status, disk))
+    }
+
     /// Does a task. Without one, it activates the disk.
     async fn carry_out(
         &self,
@@ -256,8 +266,7 @@ impl Keeper {
         let older = matches!((task, disk.made), (DiskTask::Make(_), Made::No))
             && turn.call(|pool| pool.names()).await?.contains(&name);
         if !older {
-            let status = self.client.status().await.map_err(|_| Failure::Log)?;
-            self.record(path, task, kept::claim(&status, disk)).await?;
+            self.record(path, task, self.claim(disk).await?).await?;
         }
         let origin = disk.origin.as_deref().map(name_of);
         turn.call(move |pool| match task {

@@ -151,9 +151,10 @@ def one_of_two_new_disks_fails_in_the_rollback(o: Owner) -> None:
     need_promotion(o, "alpha", data)
 
 
-def give_up_just_after_a_death(o: Owner, line: str) -> None:
+def give_up_just_after_a_death(o: Owner, line: str, before: str = "true") -> None:
     """For some seconds gamma counts as online, and its last report says that it has all data."""
     data = o.filled("r0", nodes=("alpha", "gamma"))
+    o.must(before)
     o.machines.off("gamma")
     need(o.do(line).code, "it is not refused")
     until("the loss", lambda: not st.online(o.status(), "gamma"))
@@ -173,3 +174,25 @@ def replica_is_invalidated_just_after_the_death_of_the_other(o: Owner) -> None:
 @case("own")
 def disk_is_replaced_just_after_the_death_of_the_other(o: Owner) -> None:
     give_up_just_after_a_death(o, "crm volume replace r0 alpha --with alpha:@fast")
+
+
+@case("own")
+def stopped_replica_is_removed_just_after_the_death_of_the_other(o: Owner) -> None:
+    stop = ("printf '%s\\n' 'primitive r0-disk ocf:crm:volume params volume=r0'"
+            " 'ms r0-disks r0-disk' commit | crm --wait configure"
+            " && crm resource stop r0-disks --wait")
+    give_up_just_after_a_death(o, "crm volume remove-replica r0 alpha", stop)
+
+
+@case("own")
+def disks_are_reclaimed_just_after_the_loss_of_a_replica(o: Owner) -> None:
+    """Without gamma, the former disk on alpha is one of the last two with the data."""
+    data = o.filled("r0", nodes=("alpha", "beta", "gamma"))
+    o.must("crm export >/lab/three.yaml")
+    disk = o.replicas("r0")["alpha"]
+    o.must(f"grep -v {disk} /lab/three.yaml | crm apply -")
+    o.rest()
+    need(o.holders(data, "alpha"), "the disk is not kept for a day")
+    o.machines.cable("gamma", False)
+    o.do("crm pool reclaim")
+    need(not within(6, lambda: not o.holders(data, "alpha")), "the second copy is removed")
