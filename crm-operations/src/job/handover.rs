@@ -19,7 +19,7 @@ pub(super) fn move_away(at: At<'_>, resource: &str) -> Result<Advance, Refusal> 
         Ok(opening) => Ok(at.to(Step::Move).with(opening.changes)),
         // This command has no `force`.
         Err(no) if no.code == Code::WouldStop => {
-            Err(no.remedy("stop that first, or give its volumes the same nodes"))
+            Err(no.remedy("let that run on another node, with all its volumes, or stop it first"))
         }
         Err(refusal) => Err(refusal),
     }

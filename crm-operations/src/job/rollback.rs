@@ -92,7 +92,8 @@ pub(super) fn clone(
 /// Refuses if a volume has no majority without the replicas whose pools can make no new disks.
 fn keeps_majority(status: &StatusReply, volume: &Volume) -> Result<(), Refusal> {
     let problem = |on: &Replica| pool_problem(&status.state, on);
-    let usable = volume.near().filter(|on| is_alive(status, &on.node) && problem(on).is_none());
+    let can_run = |node: &str| is_alive(status, node) && !status.state.in_standby(node);
+    let usable = volume.near().filter(|on| can_run(&on.node) && problem(on).is_none());
     let is_enough = is_majority(usable.count(), volume.near().count());
     let failed = volume.near().find_map(|on| Some((&on.node, problem(on)?)));
     failed.filter(|_| !is_enough).map_or(Ok(()), |(node, why)| {
@@ -285,7 +286,8 @@ fn swap(
     let label = dated(word, now_ms);
     let cause = Cause::Rollback;
     // Nobody has given up what a stream replaces. Its client deletes that, if it has nothing new.
-    let keep_ms = receiving(state, name).is_none().then_some(UNDO_MS);
+    let is_received = at.job.progress.step == Step::Stop && receiving(state, name).is_some();
+    let keep_ms = (!is_received).then_some(UNDO_MS);
     let occasion = Occasion { name: &label, cause, now_ms, keep_ms, unique: old.day0 };
     let good = state.up_to_date(name);
     // The record of a new volume names a replica before its pool has made the disk.
@@ -426,7 +428,7 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
         // The change of the volume was refused, or taken back.
         _ if at.job.progress.trouble.is_some() => at.end(End::Undone).with(at.release(held)),
         _ if !at.seen.idle && at.age_ms() <= ATTACH_MS => return Next::Wait,
-        _ if has_data() => {
+        _ if has_data() && is_in_reach(status, name) => {
             let done = at.end(End::Finished).saying(format!("{name} has the data of {key}"));
             late_start(at.state(), name).into_iter().fold(done, Advance::saying)
         }
@@ -434,7 +436,10 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
         _ if at.age_ms() <= ATTACH_MS && is_in_reach(status, name) => return Next::Wait,
         _ => {
             let why = format!("no replica of {name} has come up with the data of {key} yet");
-            let remedy = format!("crm volume status {name}");
+            let mut remedy = format!("crm volume status {name}");
+            remedy.extend(replaced_by(at.state(), at.job.id, name).map(|former| {
+                format!("; for the former data: crm snapshot rollback {} --yes", former.key())
+            }));
             at.end(End::Failed).because(Refusal::new(Code::Failed, why).about(name).remedy(remedy))
         }
     })
