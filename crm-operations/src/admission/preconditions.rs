@@ -57,11 +57,8 @@ fn keep_one_in_reach(
             Ok(disk) if is_new && !disk.replica.as_ref().is_some_and(has_all) => continue,
             Err(_) if is_new => continue,
             Err(NoReport::Silent(_)) => Code::Unavailable,
-            Err(NoReport::Unreadable(_)) if state.storage.disk(&on.node, &on.disk).is_some() => {
-                Code::DataLoss
-            }
-            // Outside the pools, a replica may run on a disk whose path has changed.
-            Ok(_) | Err(NoReport::Unreadable(_)) => return Ok(()),
+            Err(NoReport::Unreadable(_)) => Code::DataLoss,
+            Ok(_) => return Ok(()),
         };
         trouble = Some((code, &on.node));
     }
