@@ -389,13 +389,23 @@ fn attached(at: At<'_>, name: &str, held: &[Held]) -> Option<Advance> {
     Some(step.with(at.release(held)))
 }
 
+/// Ends a rollback whose volume has no good replica.
+fn without_data(at: At<'_>, name: &str, key: &str) -> Advance {
+    let why = format!("no replica of {name} has come up with the data of {key} yet");
+    let mut remedy = format!("crm volume status {name}");
+    remedy.extend(replaced_by(at.state(), at.job.id, name).map(|former| {
+        format!("; for the former data: crm snapshot rollback {} --yes", former.key())
+    }));
+    at.end(End::Failed).because(Refusal::new(Code::Failed, why).about(name).remedy(remedy))
+}
+
 pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
     let (status, cib) = (at.seen.status, &at.state().cib);
     let primitives = Vec::from_iter(held.iter().flat_map(|h| named::primitives(cib, &h.resource)));
     // A replica that is stopped has an unknown condition.
     let has_data = || {
         let whole = |node: &String| match condition(status, name, node) {
-            Condition::Unknown => !held.is_empty() && is_alive(status, node),
+            Condition::Unknown => !held.is_empty(),
             known => known == Condition::UpToDate,
         };
         at.state().up_to_date(name).iter().any(whole)
@@ -427,20 +437,14 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
         Step::Remove => at.end(End::Failed).with(at.release(held)),
         // The change of the volume was refused, or taken back.
         _ if at.job.progress.trouble.is_some() => at.end(End::Undone).with(at.release(held)),
+        // An open job would stand in the way of another rollback.
+        _ if !is_in_reach(status, name) => without_data(at, name, key),
         _ if !at.seen.idle && at.age_ms() <= ATTACH_MS => return Next::Wait,
-        _ if has_data() && is_in_reach(status, name) => {
+        _ if has_data() => {
             let done = at.end(End::Finished).saying(format!("{name} has the data of {key}"));
             late_start(at.state(), name).into_iter().fold(done, Advance::saying)
         }
-        // An open job would stand in the way of another rollback.
-        _ if at.age_ms() <= ATTACH_MS && is_in_reach(status, name) => return Next::Wait,
-        _ => {
-            let why = format!("no replica of {name} has come up with the data of {key} yet");
-            let mut remedy = format!("crm volume status {name}");
-            remedy.extend(replaced_by(at.state(), at.job.id, name).map(|former| {
-                format!("; for the former data: crm snapshot rollback {} --yes", former.key())
-            }));
-            at.end(End::Failed).because(Refusal::new(Code::Failed, why).about(name).remedy(remedy))
-        }
+        _ if at.age_ms() <= ATTACH_MS => return Next::Wait,
+        _ => without_data(at, name, key),
     })
 }
