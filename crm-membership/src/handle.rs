@@ -36,6 +36,11 @@ use thiserror::Error;
 use tokio::sync::{mpsc, watch};
 use tonic::transport::Channel;
 
+/// How long [`Handle::confirm_peers`] waits. By default, a node counts as dead before that.
+const CONFIRM_LIMIT: Duration = Duration::from_secs(5);
+/// The pause before it asks a member again.
+const ASK_AGAIN: Duration = Duration::from_millis(100);
+
 /// How long an order may take to reach its node and be accepted.
 const EXECUTE_LIMIT: Duration = Duration::from_secs(6);
 
@@ -490,6 +495,25 @@ impl Handle {
             }
         });
         futures::future::join_all(waits).await;
+    }
+
+    /// Waits until each member that counts as alive has answered, or counts as dead. One that has
+    /// just died is otherwise taken for alive until its heartbeats are missed.
+    pub async fn confirm_peers(&self) {
+        let peers = self.peers().borrow().clone();
+        let waits = peers.into_keys().map(|node| async move {
+            let is_alive = || self.peers().borrow().get(&node).is_some_and(|health| health.alive);
+            while is_alive() {
+                let asked = tokio::time::timeout(SPREAD_LIMIT, self.wait_applied(&node, 0)).await;
+                if matches!(asked, Ok(Ok(_))) {
+                    return;
+                }
+                tokio::time::sleep(ASK_AGAIN).await;
+            }
+        });
+        if tokio::time::timeout(CONFIRM_LIMIT, futures::future::join_all(waits)).await.is_err() {
+            tracing::debug!("a member sends heartbeats, but does not answer");
+        }
     }
 
     /// Waits until a member has applied the log up to `index`, and returns how far it is.

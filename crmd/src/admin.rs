@@ -14,6 +14,7 @@ const FOLLOW_LIMIT: Duration = Duration::from_secs(15);
 impl Client {
     /// Removes a node permanently: first from the state, then from raft's membership.
     pub(crate) async fn remove(&self, node: String, force: bool, by: String) -> Reply {
+        self.handle.confirm_peers().await;
         let state = self.handle.state().borrow().clone();
         let voters = self.handle.leadership().borrow().voters.clone();
         let raft_id = match state.removal(&node, force, &voters, &self.alive()) {

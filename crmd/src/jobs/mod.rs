@@ -9,7 +9,7 @@ pub(crate) use worker::program;
 use crate::change::{ATTEMPTS, Client, overtaken};
 use crm_core::operation::{Job, JobId, Operation, Step};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::{NoReport, StatusReply};
+use crm_core::report::StatusReply;
 use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, Outcome, State};
 use crm_operations::job::{self, Advance, Asker, Next, Seen};
 use crm_proto::local::{Reply, Request};
@@ -39,12 +39,8 @@ impl Client {
         let state = self.state();
         let mut silent = Vec::new();
         for on in state.cib.volume(volume).into_iter().flat_map(|volume| volume.near()) {
-            match self.inspect(on.clone()).await {
-                Ok(_) => {}
-                // Outside the pools, a replica may run on a disk whose path has changed.
-                Err(NoReport::Unreadable(_))
-                    if state.storage.disk(&on.node, &on.disk).is_none() => {}
-                Err(_) => silent.push(&on.node),
+            if self.inspect(on.clone()).await.is_err() {
+                silent.push(&on.node);
             }
         }
         let mut status = Arc::unwrap_or_clone(self.status().await?);
@@ -72,6 +68,7 @@ impl Client {
                 Refusal::new(Code::FeatureLevel, why).remedy("upgrade crm on all members first")
             );
         }
+        self.handle.confirm_peers().await;
         for _ in 0..ATTEMPTS {
             let (status, operation) = (self.status().await?, operation.clone());
             let seen = Arc::new(status.state.clone());

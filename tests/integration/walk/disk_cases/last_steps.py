@@ -196,3 +196,32 @@ def disks_are_reclaimed_just_after_the_loss_of_a_replica(o: Owner) -> None:
     o.machines.cable("gamma", False)
     o.do("crm pool reclaim")
     need(not within(6, lambda: not o.holders(data, "alpha")), "the second copy is removed")
+
+
+@case("own")
+def primary_is_drained_just_after_the_death_of_its_peer(o: Owner) -> None:
+    o.filled("r0")
+    o.manage("r0")
+    o.machines.off("beta")
+    need(o.do("crm node standby alpha").code, "it is not refused")
+    write(o, "r0", "alpha")
+
+
+@case("own")
+def member_is_removed_just_after_the_death_of_another(o: Owner) -> None:
+    """The two that would be left have no quorum."""
+    o.machines.off("beta")
+    need(o.do("crm cluster remove gamma").code, "it is not refused")
+    until("the loss", lambda: not st.online(o.status(), "beta"))
+    o.must("crm node attribute alpha set has-quorum yes")
+
+
+@case("own", only="directory")
+def replica_is_invalidated_beside_a_failed_plain_disk(o: Owner) -> None:
+    """The volume is idle, so the other replica has not noticed anything."""
+    data = o.filled("r0", nodes=("alpha",))
+    o.must("crm volume add-replica r0 gamma:/data/sdb --wait")
+    o.need_copies("r0", data)
+    o.rest()
+    o.must("xfs_io -x -c shutdown /data", "gamma")
+    need(o.do("crm volume invalidate r0").code, "it is not refused")
