@@ -426,7 +426,9 @@ impl Bed {
         let author = "root@alpha".to_owned();
         let when_ms = 1_544_449_223_000;
         match request {
-            Request::Status | Request::Watch => Reply::Status(Box::new(self.picture())),
+            Request::Status | Request::ConfirmedStatus | Request::Watch => {
+                Reply::Status(Box::new(self.picture()))
+            }
             Request::Text => Reply::Said(crm_core::text::show(&self.state.cib)),
             Request::Cib => {
                 let cib = std::sync::Arc::clone(&self.state.cib);

@@ -505,7 +505,7 @@ impl Handle {
             let is_alive = || self.peers().borrow().get(&node).is_some_and(|health| health.alive);
             while is_alive() {
                 let asked = tokio::time::timeout(SPREAD_LIMIT, self.wait_applied(&node, 0)).await;
-                if matches!(asked, Ok(Ok(_))) {
+                if matches!(asked, Ok(Ok(_) | Err(ExecuteError::Refused { .. }))) {
                     return;
                 }
                 tokio::time::sleep(ASK_AGAIN).await;
@@ -524,7 +524,13 @@ impl Handle {
         let question = context.greet(raft_id, pb::Applied { index });
         let answer = client.wait_applied(question.map_err(|e| lost(e.to_string()))?).await;
         let answer = context.met(Call::Order, raft_id, answer);
-        answer.map(|answer| answer.index).map_err(|status| lost(status.to_string()))
+        answer.map(|answer| answer.index).map_err(|status| match status.code() {
+            // A member of another generation says so.
+            tonic::Code::FailedPrecondition => {
+                ExecuteError::Refused { node: node.to_owned(), why: status.message().to_owned() }
+            }
+            _ => lost(status.to_string()),
+        })
     }
 
     /// Returns the queue of questions for the agents of this node; `None` from the second call on.

@@ -155,6 +155,15 @@ impl<E: ClientError> dyn Daemon<E> + '_ {
         }
     }
 
+    /// Returns a status that does not take a node that has just died for alive, unless the daemon
+    /// is too old for that.
+    pub fn confirmed_status(&mut self) -> Result<Box<StatusReply>, E> {
+        match self.call(&Request::ConfirmedStatus)? {
+            Reply::Status(status) => Ok(status),
+            _ => self.status(),
+        }
+    }
+
     /// Returns the CIB and its version.
     pub fn cib(&mut self) -> Result<(u64, Cib), E> {
         match self.ask(&Request::Cib)? {

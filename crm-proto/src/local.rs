@@ -294,6 +294,8 @@ pub enum Request {
         /// How long to wait at most, in milliseconds.
         wait_ms: u64,
     },
+    /// Returns the status, once each member has answered or counts as dead. That may take 5 s.
+    ConfirmedStatus,
     /// Returns the incidents, the oldest first.
     Incidents,
     /// Waits until the status may have changed. The reply is [`Reply::Changed`].

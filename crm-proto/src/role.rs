@@ -19,6 +19,7 @@ pub use crm_core::access::Role;
 pub fn needed(request: &Request) -> Role {
     match request {
         Request::Status
+        | Request::ConfirmedStatus
         | Request::Cib
         | Request::Text
         | Request::WaitIdle { .. }

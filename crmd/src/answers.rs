@@ -297,7 +297,7 @@ impl Daemon {
                 let member = state.members.get(&node.name);
                 let line = NodeLine {
                     alive,
-                    online: self.controller.online(&node.name),
+                    online: alive && self.controller.online(&node.name),
                     standby: state.in_standby(&node.name),
                     address: member.map(|m| m.address.clone()).unwrap_or_default(),
                     links: links

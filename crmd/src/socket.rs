@@ -269,6 +269,10 @@ impl Connection {
         match request {
             Request::Timeline => watching::history(timeline).await,
             Request::Events { from, wait_ms } => watching::events(timeline, from, wait_ms).await,
+            Request::ConfirmedStatus => {
+                self.client.handle.confirm_peers().await;
+                self.client.ask_daemon(Request::Status).await
+            }
             Request::Incidents => Reply::Incidents(self.reporting.incidents(&self.client)),
             Request::Changed { after, wait_ms } => {
                 watching::changed(self.changes.clone(), after, wait_ms).await

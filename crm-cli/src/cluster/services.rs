@@ -108,7 +108,7 @@ pub(crate) fn stop_on(
     }
     if !members.all {
         // There is no terminal on the other side.
-        let status = shell.daemon.status()?;
+        let status = shell.daemon.confirmed_status()?;
         let names: Vec<&str> = members.nodes.iter().map(String::as_str).collect();
         safe::consent(shell, &status, &names, Way::Stop, shell.force)?;
     }
@@ -298,7 +298,7 @@ fn is_shutting_down(shell: &Shell<'_>) -> bool {
 /// Returns the status as soon as this node has decided whether it has a quorum. For some seconds
 /// after the loss of its leader, or after its start, it has not, and services may run here.
 fn decided(shell: &mut Shell<'_>) -> Result<Box<StatusReply>, Fail> {
-    let mut status = shell.daemon.status()?;
+    let mut status = shell.daemon.confirmed_status()?;
     if status.mode == Mode::Joining {
         let until = Instant::now() + DECISION;
         shell.daemon.stream(&Request::Watch, Some(until), &mut |reply| {

@@ -49,7 +49,7 @@ pub(crate) fn need(
     node: &str,
     wait: WaitArgs,
 ) -> Result<Option<String>, Fail> {
-    let mut left = lacking(&*shell.daemon.status()?, node);
+    let mut left = lacking(&*shell.daemon.confirmed_status()?, node);
     if left.is_empty() {
         return Ok(None);
     }

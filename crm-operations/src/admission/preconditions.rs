@@ -52,17 +52,17 @@ fn keep_one_in_reach(
         if lost.contains(&on.node) && !is_new {
             continue;
         }
-        let code = match inspect(on) {
+        let (code, why) = match inspect(on) {
             // Only another path of the same disk has the data.
             Ok(disk) if is_new && !disk.replica.as_ref().is_some_and(has_all) => continue,
             Err(_) if is_new => continue,
-            Err(NoReport::Silent(_)) => Code::Unavailable,
-            Err(NoReport::Unreadable(_)) => Code::DataLoss,
+            Err(NoReport::Silent(why)) => (Code::Unavailable, why),
+            Err(NoReport::Unreadable(why)) => (Code::DataLoss, why),
             Ok(_) => return Ok(()),
         };
-        trouble = Some((code, &on.node));
+        trouble = Some((code, why, &on.node));
     }
-    let Some((code, other)) = trouble else { return Ok(()) };
+    let Some((code, why, other)) = trouble else { return Ok(()) };
     // A stopped replica reports no disk, and an old one has its metadata in files.
     let is_good = |on: &&Replica| {
         inspect(on).is_ok_and(|disk| {
@@ -72,9 +72,9 @@ fn keep_one_in_reach(
     let mut going = old.near().filter(|on| lost.contains(&on.node) && recorded.contains(&on.node));
     going.find(is_good).map_or(Ok(()), |Replica { node, .. }| {
         let why = format!(
-            "nothing was changed: the disk of {name} on {other} does not answer, so {node} may have the only good copy"
+            "nothing was changed: {node} may have the only good copy of {name}, because the one on {other} cannot be read: {why}"
         );
-        let remedy = format!("try again when {other} is back: crm volume status {name}");
+        let remedy = format!("first bring that one back, or replace it: crm volume status {name}");
         Err(Refusal::new(code, why).about(name).about(node).remedy(remedy))
     })
 }

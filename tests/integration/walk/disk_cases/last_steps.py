@@ -225,3 +225,13 @@ def replica_is_invalidated_beside_a_failed_plain_disk(o: Owner) -> None:
     o.rest()
     o.must("xfs_io -x -c shutdown /data", "gamma")
     need(o.do("crm volume invalidate r0").code, "it is not refused")
+
+
+@case("own")
+def primary_is_stopped_just_after_the_death_of_its_peer(o: Owner) -> None:
+    o.filled("r0")
+    o.manage("r0")
+    o.machines.off("beta")
+    said = o.do("crm cluster stop")
+    need("a volume in use still needs it" in said.text, f"no refusal: {said.text}")
+    write(o, "r0", "alpha")
