@@ -307,7 +307,7 @@ impl Daemon<Fail> for OnShadow<'_> {
                 let cib = Arc::new(self.shadow.cib.clone());
                 Ok(Reply::Cib { version: self.shadow.version, cib })
             }
-            Request::Status => {
+            Request::Status | Request::ConfirmedStatus => {
                 let mut reply = self.live.call(request)?;
                 if let Reply::Status(status) = &mut reply {
                     self.put_in(status);

@@ -34,7 +34,7 @@ struct Counter {
 
 /// Runs the command.
 pub(crate) fn run(shell: &mut Shell<'_>, args: &DrillArgs) -> Result<(), Fail> {
-    let status = shell.daemon.status()?;
+    let status = shell.daemon.confirmed_status()?;
     named::resource(&status.state.cib, &args.service)?;
     let id = status.state.cib.top_of(&args.service).map_or(&*args.service, |top| top.id());
     let fencing = status.state.cib.fencing_enabled();
@@ -48,6 +48,11 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &DrillArgs) -> Result<(), Fail> {
     if !args.yes && !confirmed(&question, "--yes")? {
         shell.ui.say("nothing was changed");
         return Ok(());
+    }
+    // The answer may have taken long.
+    let now = shell.daemon.confirmed_status()?;
+    if fit(shell, &now, id, blow)? != node {
+        return Err(Fail::with_remedy(format!("{id} has moved meanwhile"), "run the drill again"));
     }
     shell.ui.say(&format!("the client: {client}"));
     let counter = Counter::default();

@@ -57,7 +57,9 @@ impl Row {
 
 /// Runs the command.
 pub(crate) fn run(shell: &mut Shell<'_>, args: &SafeArgs) -> Result<(), Fail> {
-    let status = ask(shell)?;
+    // The first question finds a daemon that hangs.
+    ask(shell)?;
+    let status = shell.daemon.confirmed_status()?;
     let only = args.node.as_deref();
     if let Some(node) = only.filter(|node| !status.state.is_witness(node)) {
         known_node(&status.state.cib, node)?;

@@ -66,7 +66,7 @@ fn rest<'a>(cib: &Cib, args: &'a PlaceArgs) -> Result<(Option<&'a str>, bool), F
 
 /// `crm resource ban`.
 pub(super) fn ban(shell: &mut Shell<'_>, args: &BanArgs) -> Result<(), Fail> {
-    let status = shell.daemon.status()?;
+    let status = shell.daemon.confirmed_status()?;
     let (cib, id): (&Cib, _) = (&status.state.cib, &args.place.resource);
     known(cib, id)?;
     let (node, force) = rest(cib, &args.place)?;
