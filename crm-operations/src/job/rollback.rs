@@ -323,13 +323,14 @@ fn can_go_on(status: &StatusReply, name: &str) -> bool {
         && acceptance(status, &rest) == Ok(true)
 }
 
-/// Returns whether the node and the pool of an up-to-date replica work.
-fn is_in_reach(status: &StatusReply, name: &str) -> bool {
+/// Returns whether each up-to-date replica has lost its node or its pool. The record of a new
+/// volume may still be empty.
+fn is_out_of_reach(status: &StatusReply, name: &str) -> bool {
     let state = &status.state;
     let good = state.up_to_date(name);
     let works = |on: &Replica| is_alive(status, &on.node) && pool_problem(state, on).is_none();
     let mut all = state.cib.volume(name).into_iter().flat_map(Volume::near);
-    all.any(|on| good.contains(&on.node) && works(on))
+    !good.is_empty() && !all.any(|on| good.contains(&on.node) && works(on))
 }
 
 /// Returns why the volume has no disk with the data of the snapshot, and will get none. It is
@@ -367,13 +368,16 @@ fn take_back(at: At<'_>, name: &str) -> Option<Advance> {
 }
 
 /// Returns the step after the nodes have made and accepted the new disks, or cannot.
-fn attached(at: At<'_>, name: &str, held: &[Held]) -> Option<Advance> {
+fn attached(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Option<Advance> {
     let status = at.seen.status;
     let lack = lacks_source(status, name, held);
     if let Some(trouble) = lack.clone().filter(|_| at.job.progress.trouble.is_none())
         && let Some(step) = take_back(at, name)
     {
         return Some(step.because(trouble));
+    }
+    if lack.is_none() && is_out_of_reach(status, name) {
+        return Some(without_data(at, name, key).with(at.release(held)));
     }
     let volume = lack.map_or_else(|| named::volume(&at.state().cib, name), Err);
     let step = match volume.and_then(|volume| acceptance(status, volume)) {
@@ -432,13 +436,13 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
                 }
             }
         }
-        Step::Attach => return attached(at, name, held).map_or(Next::Wait, Next::Go),
+        Step::Attach => return attached(at, name, key, held).map_or(Next::Wait, Next::Go),
         // The way back was refused.
         Step::Remove => at.end(End::Failed).with(at.release(held)),
         // The change of the volume was refused, or taken back.
         _ if at.job.progress.trouble.is_some() => at.end(End::Undone).with(at.release(held)),
         // An open job would stand in the way of another rollback.
-        _ if !is_in_reach(status, name) => without_data(at, name, key),
+        _ if is_out_of_reach(status, name) => without_data(at, name, key),
         _ if !at.seen.idle && at.age_ms() <= ATTACH_MS => return Next::Wait,
         _ if has_data() => {
             let done = at.end(End::Finished).saying(format!("{name} has the data of {key}"));
