@@ -4,6 +4,8 @@
 //! those nodes has to answer now. And the entry holds only while the replicas do not get worse.
 
 use super::Inspect;
+use crate::named;
+use crate::record::active_on;
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{FoundReplica, NoReport};
@@ -34,6 +36,17 @@ fn overwritten(entry: &Command, name: &str) -> BTreeSet<String> {
     parts.iter().filter_map(node).collect()
 }
 
+/// Returns whether a standby is about to stop a replica, while one of the `lost` nodes could go on.
+fn is_drained(state: &State, volume: &Volume, node: &str, lost: &BTreeSet<String>) -> bool {
+    let manager = named::manager(&state.cib, &volume.name);
+    let active = manager.map(|id| active_on(state, id)).unwrap_or_default();
+    let goes_on = |other: &String| active.contains(&other.as_str()) && !state.in_standby(other);
+    state.in_standby(node)
+        && active.contains(&node)
+        && !volume.options.auto_promote()
+        && lost.iter().any(goes_on)
+}
+
 /// Refuses to give up a good copy on the `lost` nodes if no other one can be read now.
 fn keep_one_in_reach(
     state: &State,
@@ -58,6 +71,9 @@ fn keep_one_in_reach(
             Err(_) if is_new => continue,
             Err(NoReport::Silent(why)) => (Code::Unavailable, why),
             Err(NoReport::Unreadable(why)) => (Code::DataLoss, why),
+            Ok(_) if is_drained(state, old, &on.node, lost) => {
+                (Code::Unavailable, format!("{} is going into standby", on.node))
+            }
             Ok(_) => return Ok(()),
         };
         trouble = Some((code, why, &on.node));
@@ -72,7 +88,7 @@ fn keep_one_in_reach(
     let mut going = old.near().filter(|on| lost.contains(&on.node) && recorded.contains(&on.node));
     going.find(is_good).map_or(Ok(()), |Replica { node, .. }| {
         let why = format!(
-            "nothing was changed: {node} may have the only good copy of {name}, because the one on {other} cannot be read: {why}"
+            "nothing was changed: {node} may have the only good copy of {name}, because the one on {other} is not available: {why}"
         );
         let remedy = format!("first bring that one back, or replace it: crm volume status {name}");
         Err(Refusal::new(code, why).about(name).about(node).remedy(remedy))

@@ -40,19 +40,26 @@ def primary_dies_when_the_copy_is_full(o: Owner) -> None:
     o.need_copies("r0", data)
 
 
+def add_slow_service(o: Owner, stop_seconds: int) -> None:
+    o.must("crm --wait configure", text=f"""
+        primitive slow ocf:heartbeat:Delay params startdelay=0 stopdelay={stop_seconds} mondelay=0
+        colocation slow-with-r0 inf: slow r0-disks:Master
+        order slow-after-r0 Mandatory: r0-disks:promote slow:start
+        commit
+        """)
+    until("the service", lambda: runs_on_alpha(o, "slow"))
+
+
 def begin_handover(o: Owner, more: str = "") -> None:
     """The only replica moves from alpha to gamma. Its service takes 4 s to stop."""
     o.filled("r0", nodes=("alpha",))
     o.must("crm --wait configure", text=f"""
         primitive r0-disk ocf:crm:volume params volume=r0
         ms r0-disks r0-disk meta master-max=1 clone-max=1
-        primitive slow ocf:heartbeat:Delay params startdelay=0 stopdelay=4 mondelay=0
-        colocation slow-with-r0 inf: slow r0-disks:Master
-        order slow-after-r0 Mandatory: r0-disks:promote slow:start
         {more}
         commit
         """)
-    until("the service", lambda: runs_on_alpha(o, "slow"))
+    add_slow_service(o, 4)
     o.must("crm --detach volume move r0 alpha gamma")
     catch(o, "the hand-over", lambda status: any(
         job["progress"]["step"] == "move" for job in st.open_jobs(status)))
@@ -102,12 +109,7 @@ def only_copy_of_a_snapshot_fails_in_the_rollback(o: Owner) -> None:
     o.insist("crm resource move r0-disks alpha")
     need(set(o.copies("r0@s")) == {"beta"}, "the snapshot has other copies")
     # The pool fails after the guards have run, while this service stops.
-    o.must("crm --wait configure", text="""
-        primitive slow ocf:heartbeat:Delay params startdelay=0 stopdelay=1 mondelay=0
-        colocation slow-with-r0 inf: slow r0-disks:Master
-        order slow-after-r0 Mandatory: r0-disks:promote slow:start
-        commit
-        """)
+    add_slow_service(o, 1)
     data = write(o, "r0", "alpha")
     o.must("crm --detach snapshot rollback r0@s --yes")
     o.must("xfs_io -x -c shutdown /data", "beta")
@@ -235,3 +237,25 @@ def primary_is_stopped_just_after_the_death_of_its_peer(o: Owner) -> None:
     # These machines have no systemd. With this option, the refusal is a warning.
     said = o.do("crm cluster stop --keep-daemons")
     need("a volume in use still needs alpha" in said.text, f"no warning: {said.text}")
+
+
+@case("own")
+def ban_and_safe_just_after_the_death_of_the_peer(o: Owner) -> None:
+    o.filled("r0")
+    o.manage("r0")
+    for line in ("crm resource ban r0-disks alpha", "crm safe alpha"):
+        until("the peer", lambda: o.cluster.works("alpha", "crm safe alpha"))
+        o.machines.off("beta")
+        need(o.do(line).code, f"exit code 0: {line}")
+        o.regain("beta")
+
+
+@case("own")
+def replica_is_removed_while_the_primary_is_drained(o: Owner) -> None:
+    """The service takes 4 s to stop. So long, the primary looks like a replica that stays."""
+    o.filled("r0")
+    o.manage("r0")
+    add_slow_service(o, 4)
+    o.must("crm node standby alpha")
+    need(o.do("crm volume remove-replica r0 beta").code, "it is not refused")
+    write(o, "r0", "beta")
