@@ -4,6 +4,7 @@ use crate::block::Link;
 use crate::change::{AGAIN, ATTEMPTS, Client, overtaken, refused, reply_of};
 use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
+use crm_core::report::NoReport;
 use crm_core::store::{Command, Decision, Outcome, State};
 use crm_operations::job::{
     Asker, before_discard, may_decide, may_discard, may_invalidate, may_promote,
@@ -125,6 +126,29 @@ impl Client {
         }
     }
 
+    /// Refuses if the disk of each of these nodes has failed. An idle replica does not know that,
+    /// so the copy would begin, and leave no whole disk. A node that is away begins none.
+    async fn may_copy_from(
+        &self,
+        state: &State,
+        name: &str,
+        nodes: &[&str],
+    ) -> Result<(), Refusal> {
+        let replicas = state.cib.volume(name).into_iter().flat_map(|volume| &volume.replicas);
+        let mut failures = Vec::new();
+        for on in Vec::from_iter(replicas.filter(|on| nodes.contains(&on.node.as_str()))) {
+            match self.inspect(on.clone()).await {
+                Err(NoReport::Unreadable(why)) => failures.push(why),
+                Ok(_) | Err(NoReport::Silent(_)) => return Ok(()),
+            }
+        }
+        if failures.is_empty() {
+            return Ok(());
+        }
+        let why = format!("the other side of {name} cannot be read: {}", failures.join("; "));
+        Err(Refusal::new(Code::DataLoss, why).remedy("repair that disk, or keep this side"))
+    }
+
     /// Checks that the changes of a replica may be discarded, and makes the log ready for it.
     pub(crate) async fn prepare_discard(&self, name: &str, node: &str) -> Result<(), Refusal> {
         let own = match self.on_disk(node, DiskWork::Status).await {
@@ -146,7 +170,9 @@ impl Client {
             return Ok(()); // the data plane refuses it as busy
         }
         let rivals = peers().filter(|peer| peer.is_split_brain()).map(|peer| peer.node.as_str());
-        let Some(entry) = before_discard(&status, (name, node), &Vec::from_iter(rivals))? else {
+        let rivals = Vec::from_iter(rivals);
+        self.may_copy_from(&status.state, name, &rivals).await?;
+        let Some(entry) = before_discard(&status, (name, node), &rivals)? else {
             return Ok(());
         };
         if self.append(entry).await? == Outcome::Stale {
