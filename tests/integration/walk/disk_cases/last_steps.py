@@ -8,6 +8,7 @@ from kit.host import now, since, until, within
 from .case import case
 from .divergence import write
 from .owner import Owner, need
+from .own_writes import split_in_use
 from .stopped_peers import need_promotion
 
 
@@ -259,3 +260,12 @@ def replica_is_removed_while_the_primary_is_drained(o: Owner) -> None:
     o.must("crm node standby alpha")
     need(o.do("crm volume remove-replica r0 beta").code, "it is not refused")
     write(o, "r0", "beta")
+
+
+@case("own", only="directory")
+def side_is_discarded_just_after_the_failure_of_the_other(o: Owner) -> None:
+    """Nothing could be copied, and the only disk that can be read would be inconsistent."""
+    o.filled("r0")
+    idle, used, _ = split_in_use(o)
+    o.must("xfs_io -x -c shutdown /data", used)
+    need(o.do(f"crm volume resolve r0 --discard {idle}", idle).code, "it is not refused")
