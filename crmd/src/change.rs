@@ -118,7 +118,7 @@ impl Client {
     /// outcome is never a refusal.
     pub(crate) async fn write(&self, command: Command, force: bool) -> Result<Outcome, Refusal> {
         for _ in 0..ATTEMPTS {
-            let outcome = self.write_as_of(self.state(), command.clone(), force).await?;
+            let outcome = self.write_once(command.clone(), force).await?;
             // Replicas have changed while the guards ran. They judge the new state.
             if outcome != Outcome::Stale || !matches!(command, Command::CommitCib { .. }) {
                 return Ok(outcome);
@@ -127,14 +127,9 @@ impl Client {
         Err(overtaken())
     }
 
-    /// As [`Self::write`], for a change that was decided in this state. If the outcome is stale, it
-    /// has to be decided again.
-    pub(crate) async fn write_as_of(
-        &self,
-        state: Arc<State>,
-        command: Command,
-        force: bool,
-    ) -> Result<Outcome, Refusal> {
+    /// The guards get the state of the log. That in a status lacks the history and the trial.
+    async fn write_once(&self, command: Command, force: bool) -> Result<Outcome, Refusal> {
+        let state = self.state();
         let seen = Arc::clone(&state);
         let command = self.judge(force, move |facts| admit(&seen, command, facts)).await?;
         if let Some(why) = self.unknown_unit(&state, &command).await {

@@ -6,6 +6,7 @@ use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::NoReport;
 use crm_core::store::{Command, Decision, Outcome, State};
+use crm_operations::admission::as_of;
 use crm_operations::job::{
     Asker, before_discard, may_decide, may_discard, may_invalidate, may_promote,
 };
@@ -218,7 +219,7 @@ impl Client {
                 Command::DecideReplica { volume: volume.clone(), node: node.clone(), decision };
             // Without a precondition, a stale entry stays stale.
             let is_final = !seen.has_ids() || seen.cib.volume(&volume).is_none();
-            let written = self.write_as_of(seen, entry, false).await;
+            let written = self.write(as_of(&seen, entry), false).await;
             if is_final || written != Ok(Outcome::Stale) {
                 return reply_of(written);
             }

@@ -21,6 +21,7 @@ mod volumes;
 pub mod wishes;
 
 pub use merge::may_merge;
+pub use preconditions::as_of;
 pub use volumes::{deletes_in_use, refused_far};
 
 use consent::Consent;

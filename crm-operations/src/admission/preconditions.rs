@@ -95,30 +95,47 @@ fn keep_one_in_reach(
     })
 }
 
-/// Returns the entry with a precondition for each volume of which it gives up a copy.
+/// The copies of one volume that an entry gives up.
+struct Loss<'a> {
+    old: &'a Volume,
+    /// `None`: it is deleted, or rolled back.
+    new: Option<Volume>,
+    nodes: BTreeSet<String>,
+}
+
+/// An older member does not know preconditions, so there are none below that level.
+fn losses<'a>(state: &'a State, entry: &Command) -> Vec<Loss<'a>> {
+    let cib = state.cib_after(entry);
+    let loss = |old: &'a Volume| {
+        let new = cib.as_ref().map_or(Some(old), |cib| cib.volume(&old.name));
+        let new = new.filter(|new| new.day0 == old.day0);
+        let nodes = &leaving(old, new) | &overwritten(entry, &old.name);
+        (!nodes.is_empty()).then(|| Loss { old, new: new.cloned(), nodes })
+    };
+    state.cib.volumes.iter().filter(|_| state.has_ids()).filter_map(loss).collect()
+}
+
+/// Returns an entry that is stale if the replicas of a volume have got worse since `state`, and it
+/// gives up a copy of that volume.
+#[must_use]
+pub fn as_of(state: &State, entry: Command) -> Command {
+    let require = |loss: Loss<'_>| Command::Require(state.precondition(loss.old, loss.nodes));
+    let needed = Vec::from_iter(losses(state, &entry).into_iter().map(require));
+    match entry {
+        _ if needed.is_empty() => entry,
+        Command::All(all) => Command::All([all, needed].concat()),
+        _ => Command::All([vec![entry], needed].concat()),
+    }
+}
+
+/// Checks that the volumes of an entry keep a copy, and returns it with its preconditions.
 pub(super) fn added(
     state: &State,
     entry: Command,
     inspect: Inspect<'_>,
 ) -> Result<Command, Refusal> {
-    if !state.has_ids() {
-        return Ok(entry);
+    for Loss { old, new, nodes } in losses(state, &entry) {
+        new.map_or(Ok(()), |new| keep_one_in_reach(state, [old, &new], &nodes, inspect))?;
     }
-    let cib = state.cib_after(&entry);
-    let mut needed = Vec::new();
-    for old in &state.cib.volumes {
-        let new = cib.as_ref().map_or(Some(old), |cib| cib.volume(&old.name));
-        let new = new.filter(|new| new.day0 == old.day0);
-        let lost = &leaving(old, new) | &overwritten(&entry, &old.name);
-        if lost.is_empty() {
-            continue;
-        }
-        new.map_or(Ok(()), |new| keep_one_in_reach(state, [old, new], &lost, inspect))?;
-        needed.push(Command::Require(state.precondition(old, lost)));
-    }
-    Ok(match entry {
-        _ if needed.is_empty() => entry,
-        Command::All(all) => Command::All([all, needed].concat()),
-        _ => Command::All([vec![entry], needed].concat()),
-    })
+    Ok(as_of(state, entry))
 }

@@ -55,7 +55,7 @@ pub(super) async fn follow(client: Client, job: Job) {
             _ => Report::Silent(u64::try_from(heard.elapsed().as_millis()).unwrap_or(u64::MAX)),
         };
         if let Some(step) = reported(&job, &report, crm_host::wall_ms())
-            && client.advance(client.state(), &job, step).await.is_ok()
+            && client.advance(&client.state(), &job, step).await.is_ok()
         {
             return;
         }

@@ -11,6 +11,7 @@ use crm_core::operation::{Job, JobId, Operation, Step};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, Outcome, State};
+use crm_operations::admission::as_of;
 use crm_operations::job::{self, Advance, Asker, Next, Seen};
 use crm_proto::local::{Reply, Request};
 use std::collections::BTreeMap;
@@ -71,7 +72,7 @@ impl Client {
         self.handle.confirm_peers().await;
         for _ in 0..ATTEMPTS {
             let (status, operation) = (self.status().await?, operation.clone());
-            let seen = Arc::new(status.state.clone());
+            let seen = Arc::clone(&status);
             let (author, command) = (asker.author.to_owned(), asker.command.to_owned());
             let start = self.judge(force, move |facts| {
                 let asker =
@@ -80,7 +81,9 @@ impl Client {
             });
             let start = start.await?;
             let id = start.job.id;
-            if let Outcome::Done { .. } = self.write_as_of(seen, start.command(), force).await? {
+            if let Outcome::Done { .. } =
+                self.write(as_of(&seen.state, start.command()), force).await?
+            {
                 self.handle.spread().await;
                 return Ok(Reply::Job(id));
             }
@@ -98,10 +101,10 @@ impl Client {
 
     /// Writes a step of a job that was decided in the state `seen`. If the cluster refuses its
     /// changes, writes what follows from that. Returns whether the step was made.
-    async fn advance(&self, seen: Arc<State>, job: &Job, step: Advance) -> Result<bool, Refusal> {
+    async fn advance(&self, seen: &State, job: &Job, step: Advance) -> Result<bool, Refusal> {
         let (end, to) = (step.progress.end.is_some(), step.progress.clone());
         // The guards that a person may overrule were passed when the job began.
-        match self.write_as_of(seen, step.command(job), true).await {
+        match self.write(as_of(seen, step.command(job)), true).await {
             Ok(Outcome::Done { .. }) => {
                 let after = Job { progress: to, ..job.clone() };
                 let why = after.progress.trouble.as_ref().filter(|_| end).map(|t| t.why.as_str());
@@ -179,7 +182,7 @@ async fn look(
         match next.await? {
             Next::Go(step) if leadership.me_leader => {
                 // The next job needs a status that has the changes of this one.
-                match client.advance(Arc::new(status.state.clone()), job, step).await {
+                match client.advance(&status.state, job, step).await {
                     Ok(true) => return Ok(()),
                     Ok(false) => {}
                     Err(no) => tracing::debug!(job = job.id.0, why = no.why, "a job has to wait"),

@@ -25,7 +25,7 @@ pub(super) async fn run(client: Client, mut job: Job, work: Work) {
     let result = match job::claim(&job) {
         Ok(claim) => {
             let claimed = claim.progress.clone();
-            if client.advance(client.state(), &job, claim).await != Ok(true) {
+            if client.advance(&client.state(), &job, claim).await != Ok(true) {
                 return;
             }
             (job.progress, job.turn) = (claimed, job.turn + 1);
@@ -34,7 +34,7 @@ pub(super) async fn run(client: Client, mut job: Job, work: Work) {
         Err(why) => Err(why),
     };
     while client
-        .advance(client.state(), &job, job::worked(&job, result.clone(), crm_host::wall_ms()))
+        .advance(&client.state(), &job, job::worked(&job, result.clone(), crm_host::wall_ms()))
         .await
         .is_err()
     {

@@ -47,7 +47,7 @@ impl Client {
             let state = self.handle.state().borrow().clone();
             let asker = Asker { author, command: &command, now_ms: crm_host::wall_ms() };
             let entry = deletion(&state, asker, name)?;
-            if let Outcome::Done { .. } = self.write_as_of(state, entry, false).await? {
+            if let Outcome::Done { .. } = self.write(entry, false).await? {
                 return Ok(());
             }
             self.handle.spread().await;
