@@ -404,7 +404,8 @@ fn an_ext4_with_a_recorded_error_is_repaired_if_possible_and_mounted() {
     };
     mount_with_error();
     sh(&format!("dumpe2fs -h {device} | grep -x 'Filesystem state: *clean'"));
-    sh(&format!("D={dir} T=ext4; {DAMAGE}"));
+    // The damage is done to the image, so the loop device must not keep its former blocks.
+    sh(&format!("D={dir} T=ext4; {DAMAGE} && blockdev --flushbufs {device}"));
     mount_with_error();
     sh(&format!("dumpe2fs -h {device} | grep 'with errors'"));
 }
