@@ -6,7 +6,7 @@ use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::NoReport;
 use crm_core::store::{Command, Decision, Outcome, State};
-use crm_operations::admission::as_of;
+use crm_operations::admission::preconditions::as_of;
 use crm_operations::job::{
     Asker, before_discard, may_decide, may_discard, may_invalidate, may_promote,
 };

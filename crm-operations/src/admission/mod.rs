@@ -13,7 +13,7 @@ pub mod losses;
 mod merge;
 pub mod newest;
 mod paths;
-mod preconditions;
+pub mod preconditions;
 pub mod restore;
 pub(crate) mod source;
 pub(crate) mod unknown;
@@ -21,7 +21,6 @@ mod volumes;
 pub mod wishes;
 
 pub use merge::may_merge;
-pub use preconditions::as_of;
 pub use volumes::{deletes_in_use, refused_far};
 
 use consent::Consent;

@@ -11,7 +11,7 @@ use crm_core::operation::{Job, JobId, Operation, Step};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, Outcome, State};
-use crm_operations::admission::as_of;
+use crm_operations::admission::preconditions::as_of;
 use crm_operations::job::{self, Advance, Asker, Next, Seen};
 use crm_proto::local::{Reply, Request};
 use std::collections::BTreeMap;
